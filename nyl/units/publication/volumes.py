@@ -1,6 +1,6 @@
-"""Recognize the objects whose removal from a published tree can lose data."""
+"""Recognize the objects whose removal from a published tree can lose data, and those that Argo CD keeps."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
@@ -10,16 +10,18 @@ from nyl.kubernetes.publication.removals import is_lost
 from nyl.units.outcomes import Volume
 
 _NAMESPACE = ("", "Namespace")
+_DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
 _RESOURCES = {
     ("", "PersistentVolumeClaim"): "pvc",
     ("", "PersistentVolume"): "pv",
-    ("apiextensions.k8s.io", "CustomResourceDefinition"): "crd",
+    _DEFINITION: "crd",
 }
 
 
 class _Removal(Struct, frozen=True):
     """An object that leaves its Application. Without a `successor`, that Application is removed too."""
 
+    path: str
     manifest: Manifest
     application: TreeApplication | None
     successor: TreeApplication | None
@@ -46,8 +48,7 @@ class _Removal(Struct, frozen=True):
 def removed_volumes(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFiles) -> dict[str, Volume]:
     """Return the volumes by address. `removed` has the objects of the files that only the `old` tree contains."""
     removals = [_removal(path, manifest, old, new) for path, manifest in removed.items()]
-    lost = (each.manifest for each in removals if not each.is_kept)
-    lost_namespaces = {each.identity.name for each in lost if kind_of(each.value) == _NAMESPACE}
+    lost_namespaces = _namespace_names(each.manifest for each in removals if not each.is_kept)
     volumes = {}
     for removal in removals:
         # No annotation protects an object from the deletion of its Namespace.
@@ -57,9 +58,65 @@ def removed_volumes(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFi
     return volumes
 
 
+def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFiles) -> set[str]:
+    """Return the addresses of the `removed` objects that Argo CD is set to keep.
+
+    Use them only for display. Argo CD reads a protection from the cluster, which may lack it.
+    """
+    spared = []
+    lost = []
+    for path, manifest in removed.items():
+        removal = _removal(path, manifest, old, new)
+        if _is_spared(removal, new):
+            spared.append(removal)
+        else:
+            lost.append(manifest)
+    # Kubernetes deletes an object together with its Namespace or its CRD.
+    lost_namespaces = _namespace_names(lost)
+    lost_kinds = set(map(_defined_kind, lost))
+    for removal in spared:
+        if removal.namespace in lost_namespaces or kind_of(removal.manifest.value) in lost_kinds:
+            lost.append(removal.manifest)
+    # Two objects without a namespace in their manifests can have the same address.
+    lost_addresses = {str(manifest.identity) for manifest in lost}
+    return {str(manifest.identity) for manifest in removed.values()} - lost_addresses
+
+
+def _is_spared(removal: _Removal, new: TreeFiles) -> bool:
+    """Return whether Argo CD itself leaves the object in the cluster."""
+    # A teardown makes the catalog prune its Applications, although the catalog itself is removed without them.
+    if removal.application is None or removal.application.is_catalog:
+        return False
+    return removal.is_kept or _moves_with_directory(removal, new)
+
+
+def _moves_with_directory(removal: _Removal, new: TreeFiles) -> bool:
+    """Return whether the Application still syncs the object to the same place, as after a move to another group."""
+    before = removal.application
+    after = removal.successor
+    if before is None or after is None:
+        return False
+    if (before.cluster, before.destination_namespace) != (after.cluster, after.destination_namespace):
+        return False
+    return removal.path.removeprefix(f"{before.directory}/") in new.contents[after]
+
+
+def _namespace_names(manifests: Iterable[Manifest]) -> set[str]:
+    return {each.identity.name for each in manifests if kind_of(each.value) == _NAMESPACE}
+
+
+def _defined_kind(manifest: Manifest) -> tuple[str, str] | None:
+    """Return the group and kind that a CRD defines, or None for any other object."""
+    match manifest.value.get("spec"):
+        case {"group": str(group), "names": {"kind": str(kind)}} if kind_of(manifest.value) == _DEFINITION:
+            return group, kind
+        case _:
+            return None
+
+
 def _removal(path: str, manifest: Manifest, old: TreeFiles, new: TreeFiles) -> _Removal:
     application = old.owner(path)
-    return _Removal(manifest, application, application and new.applications.get(application.file))
+    return _Removal(path, manifest, application, application and new.applications.get(application.file))
 
 
 def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:

@@ -8,7 +8,8 @@ from nyl.report.markdown import comment
 from nyl.report.markdown.alarms import destroyed_block
 from nyl.report.markdown.budget import MarkdownContext, Part, fit
 from nyl.report.markdown.plan_record import read_shown
-from nyl.units.outcomes import ResourceAction, ResourceChange
+from nyl.units.outcomes import ResourceAction, ResourceChange, Volume
+from nyl.units.publication.manifest_changes import destructions
 
 SCRIPTS = ["null_resource.a", 'module.m["x will y"].null_resource.b', "terraform_data.c", "terraform_data.d"]
 
@@ -77,3 +78,33 @@ def test_omitted_actions_are_neither_called_destructions_nor_recorded(monkeypatc
 def test_an_action_that_is_pending_on_the_base_is_not_called_a_destruction():
     text = commented(replace(unit("db", invoked=["action.run.migrate"]), on_base=True))
     assert "> - Actions in `db`" in text
+
+
+def publication(*changes):
+    return UnitReport("k8s", "Publication", Action.EXECUTE, resources=changes, destructions=destructions(changes))
+
+
+KEPT = ResourceChange("Namespace/shop", ResourceAction.DELETE, volume=Volume("namespace", "shop"), is_kept=True)
+
+
+def test_lost_volumes_come_first_and_kept_objects_last_without_counting_as_destroyed():
+    changes = (
+        ResourceChange("Deployment/web", ResourceAction.REPLACE, is_kept=True),
+        KEPT,
+        ResourceChange("ConfigMap/web", ResourceAction.DELETE),
+        ResourceChange("PersistentVolumeClaim/data", ResourceAction.DELETE, volume=Volume("pvc", "data")),
+    )
+    text = commented(publication(*changes))
+    assert (
+        "> [!CAUTION]\n> **2 planned destructions and 2 kept objects**\n>\n"
+        "> - k8s: PersistentVolumeClaim/data will be removed, which can lose data\n"
+        "> - k8s: ConfigMap/web will be removed\n"
+        "> - k8s: Deployment/web will move to another directory, and Argo CD is set to keep it\n"
+        "> - k8s: Namespace/shop will leave the tree, and Argo CD is set to keep it\n"
+    ) in text.replace("`", "")
+    assert recorded(text) == {change.address for change in changes}
+
+
+def test_kept_objects_alone_are_a_note():
+    assert "> [!NOTE]\n> **1 kept object**\n" in commented(publication(KEPT))
+    assert "> - Removals from the tree of `k8s`" in commented(replace(publication(KEPT), on_base=True))

@@ -2,26 +2,31 @@
 
 import json
 
+from nyl.kubernetes.model.layout import CATALOG_FOLDER
 from nyl.kubernetes.publication.applications import APPLICATIONS_DIRECTORY, TreeFiles
 from nyl.kubernetes.publication.neighbours import NO_FILES
-from nyl.units.publication.volumes import removed_volumes
+from nyl.units.publication.volumes import kept_addresses, removed_volumes
 from tests.engine.rules.tables import table
 
 APPLICATION = {
     "apiVersion": "argoproj.io/v1alpha1",
     "kind": "Application",
     "metadata": {"name": "web", "finalizers": ["resources-finalizer.argocd.argoproj.io"]},
-    "spec": {"source": {"path": "prod/web"}, "destination": {"namespace": "web"}},
 }
 CLAIM = "PersistentVolumeClaim"
+DEFINITION = "CustomResourceDefinition"
+VERSIONS = {DEFINITION: "apiextensions.k8s.io/v1", "Database": "example.com/v1"}
 
 
-def tree(options: dict[str, str]) -> TreeFiles:
+def tree(options: dict[str, str], directory: str = "web", **destination: str) -> TreeFiles:
     """Return an Application with an object of each kind, which has these sync options."""
-    files = {f"{APPLICATIONS_DIRECTORY}web.yaml": APPLICATION}
+    spec = {"source": {"path": f"prod/{directory}"}, "destination": {"namespace": "web", **destination}}
+    files = {f"{APPLICATIONS_DIRECTORY}web.yaml": {**APPLICATION, "spec": spec}}
     for kind, option in options.items():
         metadata = {"name": "web", "annotations": {"argocd.argoproj.io/sync-options": option}}
-        files[f"web/{kind}"] = {"apiVersion": "v1", "kind": kind, "metadata": metadata}
+        spec = {"group": "example.com", "names": {"kind": "Database"}} if kind == DEFINITION else {}
+        value = {"apiVersion": VERSIONS.get(kind, "v1"), "kind": kind, "metadata": metadata, "spec": spec}
+        files[f"{directory}/{kind}"] = value
     return TreeFiles(files, lambda paths: {path: json.dumps(files[path]).encode() for path in paths}, "prod")
 
 
@@ -41,7 +46,11 @@ def tree(options: dict[str, str]) -> TreeFiles:
         "a plain Namespace": ({"Namespace": ""}, NO_FILES, {"namespace": False}),
         "a Namespace whose pruning waits": ({"Namespace": "Prune=confirm"}, tree({}), {}),
         "a Namespace whose pruning does not": ({"Namespace": "Delete=confirm"}, tree({}), {"namespace": False}),
-        "a new service's database": ({"Database": "", "Namespace": "Delete=confirm"}, NO_FILES, {"database": False}),
+        "a new service's database": (
+            {"Database": "", "Namespace": "Delete=confirm"},
+            NO_FILES,
+            {"database.example.com": False},
+        ),
         "a kept database": ({"Database": "Prune=false"}, tree({}), {}),
     },
 )
@@ -49,3 +58,38 @@ def test_a_protection_counts_only_if_it_covers_the_removal(options, new, is_prot
     old = tree(options)
     volumes = removed_volumes(old.manifests(f"web/{kind}" for kind in options), old, new)
     assert {each.resource: each.is_protected for each in volumes.values()} == is_protected
+
+
+@table(
+    "options, new, kept",
+    {
+        "a pruned claim": ({CLAIM: "Delete=false"}, tree({}), []),
+        "a protected claim": ({CLAIM: "Prune=false"}, tree({}), [CLAIM]),
+        "a claim whose pruning waits": ({CLAIM: "Prune=confirm"}, tree({}), []),
+        "a renamed Release's claim": ({CLAIM: "Prune=false"}, NO_FILES, []),
+        "a retained Namespace": ({"Namespace": "Delete=false", "Service": ""}, NO_FILES, ["Namespace"]),
+        "a protected claim in a deleted Namespace": ({CLAIM: "Delete=false", "Namespace": ""}, NO_FILES, []),
+        "a move to another group": ({CLAIM: "", "Service": ""}, tree({CLAIM: ""}, "shop/web"), [CLAIM]),
+        "a move to another namespace": ({CLAIM: ""}, tree({CLAIM: ""}, "shop/web", namespace="shop"), []),
+        "a move to another cluster": ({CLAIM: ""}, tree({CLAIM: ""}, "shop/web", name="east"), []),
+        "a pruned CRD and its protected object": ({DEFINITION: "", "Database": "Prune=false"}, tree({}), []),
+        "a CRD that outlives its Application": ({DEFINITION: "", "Database": ""}, NO_FILES, [DEFINITION]),
+    },
+)
+def test_an_object_is_kept_only_if_nothing_deletes_it(options, new, kept):
+    old = tree(options)
+    removed = old.manifests(f"web/{kind}" for kind in options)
+    assert kept_addresses(removed, old, new) == {str(removed[f"web/{kind}"].identity) for kind in kept}
+
+
+def test_no_object_of_the_catalog_or_outside_an_application_is_kept():
+    old = tree({"Service": "Delete=false"}, CATALOG_FOLDER)
+    removed = old.manifests([f"{CATALOG_FOLDER}/Service"])
+    assert removed
+    assert kept_addresses(removed, old, NO_FILES) == kept_addresses(removed, NO_FILES, NO_FILES) == set()
+
+
+def test_an_address_is_not_kept_if_one_of_its_objects_is_lost():
+    old = tree({CLAIM: "Delete=false"})
+    [claim] = old.manifests([f"web/{CLAIM}"]).values()
+    assert kept_addresses({f"web/{CLAIM}": claim, f"other/{CLAIM}": claim}, old, NO_FILES) == set()
