@@ -252,11 +252,20 @@ def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
     counts = Counter(resource["action"] for resource in unit.get("resources", ()))
     action = "provisional" if "preview" in unit else unit["action"]
     summary = ", ".join([action, *(f"{count} to {verb}" for verb, count in sorted(counts.items()))])
-    identity = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
     # The plan of a pull request that adds a type to `routineReplacements` lacks the marks that its merge has.
     resources = unit.get("resources")
     unmarked = resources and [{key: each[key] for key in each if key != "routine"} for each in resources]
-    return summary, _digest([*identity, unmarked])
+    return summary, _digest([*_identity(unit), unmarked])
+
+
+def _identity(unit: Mapping[str, Any]) -> list[str | None]:
+    """Return the digests that tell two plans of a unit apart."""
+    removes_volume = any("volume" in resource for resource in unit.get("resources", ()))
+    # Any merge to the unit changes its inputs, even if this plan stays the same. They still count for a volume, because
+    # a publication's digest does not cover the removed file's content, such as `Prune=false`.
+    if "changeDigest" in unit and not removes_volume:
+        return [unit["changeDigest"]]
+    return [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
 
 
 def _digest(value: object) -> str:

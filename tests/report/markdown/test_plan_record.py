@@ -42,6 +42,26 @@ def test_a_replacement_that_has_become_routine_is_no_difference() -> None:
     assert not differences(replacing(), replacing(routine=True))
 
 
+CLAIM = {"address": "PersistentVolumeClaim/data", "action": "delete", "volume": {"resource": "pvc", "name": "data"}}
+
+
+@pytest.mark.parametrize(
+    ("plan", "differs"),
+    [
+        ({"changeDigest": "1", "resources": [{"address": "Service/web", "action": "delete"}]}, False),
+        ({"changeDigest": "1", "resources": [CLAIM]}, True),
+        ({}, True),
+    ],
+)
+@pytest.mark.parametrize("field", ["executionKey", "inputsDigest"])
+def test_other_inputs_are_a_difference_only_for_a_volume_or_without_a_digest(plan, differs, field) -> None:
+    def with_inputs(value):
+        unit = {"action": "execute", field: value, **plan}
+        return plan_record({"environments": {"dev": {"source": "abc", "units": {"app": unit}}}})
+
+    assert bool(differences(with_inputs("old"), with_inputs("new"))) is differs
+
+
 def test_a_large_plan_is_compared_as_a_whole() -> None:
     digests = {f"unit{index}": str(index) for index in range(600)}
     comment = with_record("Plan", record(**digests), 200)
