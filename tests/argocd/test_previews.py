@@ -9,11 +9,10 @@ import yaml
 
 from tests.support.actions.events import REPOSITORY, pull_request
 from tests.support.actions.hosting import Hosting
+from tests.support.kubernetes.github import kubeconfig_setup, serve_to_argocd
 from tests.support.manual import code_block, run_script, shows, steps
 from tests.support.servers.argocd import ARGO
-from tests.support.servers.git_host import serve_git_host
 from tests.support.servers.github_bodies import Pull
-from tests.support.servers.github_server import TOKEN
 from tests.support.worlds.previews import preview_refs
 from tests.support.worlds.rollouts import BOOTSTRAP, ClusterWorld, claim, hook, resource
 
@@ -28,16 +27,14 @@ EXTRA = "chart/templates/extra.yaml"
 @pytest.fixture
 def github(tmp_path, argocd):
     world = ClusterWorld(tmp_path, argocd)
-    with serve_git_host(world) as host:
+    with serve_to_argocd(world) as host:
         url = host.server.url(REPOSITORY)
         world.git("remote", "remove", "origin")
-        world.git("config", f"url.{world.origin}.insteadOf", url)
         world.write("nyl.toml", code_block(GUIDE, "[github.preview]\nsecrets"))
-        _prepare_argocd(world, url)
+        world.shell("kubectl apply -f -", code_block(PAGE, "apiVersion: argoproj.io").replace(URL, url))
         secrets = {"preview": {"KUBECONFIG_BASE64": _restricted_kubeconfig(world)}}
-        yield Hosting(host, environment_secrets=secrets, actions={"./.github/actions/nyl-setup": _setup(tmp_path)})
+        yield Hosting(host, environment_secrets=secrets, actions=kubeconfig_setup(tmp_path))
         argocd.api.request("DELETE", f"{ARGO}/applicationsets/review")
-        argocd.forget(url)
 
 
 @pytest.mark.long
@@ -85,13 +82,6 @@ def test_two_pull_requests_preview_a_chart_beside_staging_and_leave_nothing(gith
     assert (preview_refs(world), argocd.uids(f"shop-{STAGING}")) == ([], staging)
 
 
-def _prepare_argocd(world, url):
-    credentials = f"--from-literal=url={url} --from-literal=username=x-access-token --from-literal=password={TOKEN}"
-    world.shell(f"kubectl -n argocd create secret generic shop {credentials}")
-    world.shell("kubectl -n argocd label secret shop argocd.argoproj.io/secret-type=repository")
-    world.shell("kubectl apply -f -", code_block(PAGE, "apiVersion: argoproj.io").replace(URL, url))
-
-
 def _restricted_kubeconfig(world):
     world.shell("kubectl apply -f -", code_block(PAGE, "apiVersion: rbac"))
     world.shell("kubectl -n argocd create serviceaccount previews")
@@ -100,14 +90,6 @@ def _restricted_kubeconfig(world):
     path = world.tmp / "restricted"
     world.argocd.api.write_kubeconfig(path, world.shell("kubectl -n argocd create token previews").strip())
     return b64encode(path.read_bytes()).decode()
-
-
-def _setup(directory):
-    """Write a `nyl-setup` that has only the manual's step, because the machine already has Helm."""
-    step = yaml.safe_load(code_block("docs/kubernetes/rollout-health.md", "- name: Write the kubeconfig"))
-    action = {"inputs": {"environment": {}, "access": {}}, "runs": {"using": "composite", "steps": step}}
-    (directory / "action.yml").write_text(yaml.safe_dump(action))
-    return directory
 
 
 def _follow_page(github):
