@@ -284,9 +284,12 @@ def _without_changes(outcomes: Sequence[Outcome]) -> str:
     return counts(units)
 
 
-def _resource_counts(changes: Iterable[ResourceChange]) -> str:
-    totals = Counter(change.action for change in changes)
-    return ", ".join(label.format(totals[action]) for action, label in _LABELS.items() if totals[action])
+def _resource_counts(changes: Sequence[ResourceChange]) -> str:
+    totals = Counter(change.action for change in changes if not change.is_kept)
+    counts = [label.format(totals[action]) for action, label in _LABELS.items() if totals[action]]
+    if kept := sum(change.is_kept for change in changes):
+        counts.append(f"{kept} to keep")
+    return ", ".join(counts)
 
 
 def _sorted(units: Iterable[UnitReport]) -> tuple[UnitReport, ...]:

@@ -102,6 +102,7 @@ def test_lost_volumes_come_first_and_kept_objects_last_without_counting_as_destr
         "> - k8s: Deployment/web will move to another directory, and Argo CD is set to keep it\n"
         "> - k8s: Namespace/shop will leave the tree, and Argo CD is set to keep it\n"
     ) in text.replace("`", "")
+    assert "Resources: **2 to destroy**, 2 to keep." in text
     assert recorded(text) == {change.address for change in changes}
 
 
