@@ -15,7 +15,11 @@ APPLICATION = {
 }
 CLAIM = "PersistentVolumeClaim"
 DEFINITION = "CustomResourceDefinition"
-VERSIONS = {DEFINITION: "apiextensions.k8s.io/v1", "Database": "example.com/v1"}
+VERSIONS = {
+    DEFINITION: "apiextensions.k8s.io/v1",
+    "Database": "example.com/v1",
+    "ServiceMonitor": "monitoring.coreos.com/v1",
+}
 
 
 def tree(options: dict[str, str], directory: str = "web", **destination: str) -> TreeFiles:
@@ -52,6 +56,7 @@ def tree(options: dict[str, str], directory: str = "web", **destination: str) ->
             {"database.example.com": False},
         ),
         "a kept database": ({"Database": "Prune=false"}, tree({}), {}),
+        "a known kind without data": ({"ServiceMonitor": "", "Service": ""}, tree({}), {}),
     },
 )
 def test_a_protection_counts_only_if_it_covers_the_removal(options, new, is_protected):
