@@ -1,5 +1,14 @@
 """Mask secrets in text that is printed, logged or recorded.
 
+Suppose that a unit receives a password, and its tool prints it:
+
+1. `engine/execution/executor.py` gives the unit a `tool_masker` with its secrets. A driver may add more, as
+   `units/terraform/sensitive.py` does for the values that Terraform marks as sensitive.
+2. `units/streams.py` masks the tool's output as it arrives, and `units/execution.py` masks the driver's outcome.
+3. `units/validation.py` masks the plan's addresses, and rejects an ordinary output that `reveals` a secret. The rules
+   compare masked plans, so `public_plan` adds a suffix or the plan's digest to keep two secrets from being equal.
+4. `report/runner_values.py` masks the `RunnerValues` in the whole report before it becomes a comment or an artifact.
+
 Plan digests hash the text that a `Masker` returns, so changing its rules would invalidate saved plans and approvals.
 Put a new rule in `hidden_in_display`, which applies only to the text that people read.
 """

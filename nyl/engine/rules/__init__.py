@@ -1,1 +1,32 @@
-"""Decisions without I/O: execution keys, approvals, holds, claims, rollback, takeover and teardown."""
+"""Decisions without I/O. Each module helps to answer one of these questions.
+
+Does a unit run?
+    decision, execution_key, readers, retests, rotations, drift, holds, attestations
+Is its plan acceptable?
+    permissions, reviewed_plan, approvals, comment_approvals, confirmations, policies, lost_resources, volumes,
+    own_errors
+Which resources may exist, and which units use them?
+    attempts, claims, twins, previews
+Is the commit still wanted?
+    ancestry, reverted_lines
+What happens to a removed unit?
+    lifecycle, declarations, teardown, retention, former_units
+What have the runs done so far?
+    ledger, takeover, evidence, local_runs, deployment
+Which version goes to which environment?
+    versions, stages, stage_edits
+How does an environment return to an earlier version, and stay there?
+    rollback_choice, rollbacks, rollback_continuations, pauses, kept_versions, cautions
+What should the user do next?
+    next_steps, conditions, enabled_edits
+
+The rules that limit what a run may change get their facts from these modules of `engine`:
+
+* Plans: `execution/executor.py` and `execution/policies.py`.
+* Resources: `execution/claims.py`, `removal/dependents.py` and `removal/twins.py`.
+* Commits: `run/newer_tip.py`, and `resolution/forks.py` for a hotfix.
+* Removed units: `removal/removal_checks.py` and `resolution/forks.py`.
+
+Before these, `resolution/source_checks.py` stops a commit that would roll back the deployed one. That rule stays with
+its facts, because it also decides which of them to fetch.
+"""

@@ -163,7 +163,9 @@ class Project:
     def with_previews(self, previews: Mapping[str, Environment]) -> "Project":
         """Return the project with exactly these previews among its environments.
 
-        Their copies follow this project's templates, so that a teardown finds its copy in the commit that it runs from.
+        A preview whose template has a `target` gets a *copy* of that DeploymentTarget. The copies follow this project's
+        templates, so that a teardown finds its copy in the commit that it runs from. `kubernetes/rendering/previews.py`
+        checks a copy's objects.
         """
         if not previews and self.environments is self.declared:
             return self
