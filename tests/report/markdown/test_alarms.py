@@ -99,7 +99,7 @@ def test_lost_volumes_come_first_and_kept_objects_last_without_counting_as_destr
         "> [!CAUTION]\n> **2 planned destructions and 2 kept objects**\n>\n"
         "> - k8s: PersistentVolumeClaim/data will be removed, which can lose data\n"
         "> - k8s: ConfigMap/web will be removed\n"
-        "> - k8s: Deployment/web will move to another directory, and Argo CD is set to keep it\n"
+        "> - k8s: Deployment/web will move in the tree, and Argo CD is set to keep it\n"
         "> - k8s: Namespace/shop will leave the tree, and Argo CD is set to keep it\n"
     ) in text.replace("`", "")
     assert "Resources: **2 to destroy**, 2 to keep." in text
