@@ -1,1 +1,1 @@
-"""Measuring nyl against yardsticks and against other tools."""
+"""Measure nyl against minimal scripts and other tools."""

@@ -4,7 +4,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TypeVar
@@ -65,29 +65,12 @@ class Program:
         return Sample(seconds, kibibytes / 1024, cpu)
 
 
-def median(program: Program, rounds: int, before: Callable[[], object] | None = None) -> Sample:
-    """The median of some runs after one that does not count; `before` prepares each, unmeasured."""
-    samples: list[Sample] = []
-    for round_number in range(rounds + 1):
-        if before is not None:
-            before()
-        sample = program.once()
-        if round_number:
-            samples.append(sample)
-    return middle(samples)
-
-
-def in_turns(
-    one: Program, other: Program, rounds: int, before: Callable[[], object] = lambda: None
-) -> tuple[Sample, Sample]:
+def in_turns(one: Program, other: Program, rounds: int) -> tuple[Sample, Sample]:
     """The medians of two programs that run in turns, so that a machine that is busy for a while slows both.
 
-    The first round does not count; `before` prepares each round, unmeasured.
+    The first round does not count.
     """
-    samples = []
-    for _ in range(rounds + 1):
-        before()
-        samples.append((one.once(), other.once()))
+    samples = [(one.once(), other.once()) for _ in range(rounds + 1)]
     return middle([each for each, _ in samples[1:]]), middle([each for _, each in samples[1:]])
 
 

@@ -45,8 +45,6 @@ class Bench:
     nyl: Path
     units: int
     rounds: int
-    with_peers: bool = False
-    """Whether other tools are measured too."""
     release: str = RELEASES[-1]
     """The version or commit whose memory use is the limit."""
     charts: Path | None = None

@@ -3,7 +3,6 @@
 import json
 import shutil
 import sys
-import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -80,9 +79,7 @@ class NylWorld(Checkout):
         return cls(folder, executable, environ)
 
     @classmethod
-    def lay(
-        cls, folder: Path, executable: Path, units: int, files: int = 0, *, chain: int = 2, fields: str = ""
-    ) -> "NylWorld":
+    def lay(cls, folder: Path, executable: Path, units: int, *, chain: int = 2, fields: str = "") -> "NylWorld":
         """Create and push the project, and initialize its state.
 
         The units form dependency chains of length `chain`. `fields` is YAML to append to each unit's spec.
@@ -90,7 +87,7 @@ class NylWorld(Checkout):
         shutil.rmtree(folder, ignore_errors=True)
         world = cls.at(folder, executable)
         work = folder / "work"
-        for part in ("units", "inputs", "other"):
+        for part in ("units", "inputs"):
             (work / part).mkdir(parents=True)
         (work / "nyl.toml").touch()
         (work / ".gitignore").write_text(".nyl/\n")
@@ -101,10 +98,6 @@ class NylWorld(Checkout):
             text = _UNIT.format(name=name, team=number % 7, needs=needs, replicas=number % 5, number=number)
             (work / "units" / f"{name}.yaml").write_text(text + fields)
             (work / "inputs" / f"{name}.txt").write_text(f"input {number:09}\n")
-        for number in range(files):
-            place = work / "other" / str(number // 500)
-            place.mkdir(exist_ok=True)
-            (place / f"{number}.txt").write_text(f"{number}\n")
         world.publish()
         return world
 
@@ -140,12 +133,6 @@ class NylWorld(Checkout):
             sys.exit(f"{self.folder.name}: expected the action {action} for every unit, but found {dict(actions)}")
         return sample
 
-    def fail(self, unit: str) -> None:
-        """Declares, commits and pushes that a unit fails."""
-        file = self.work / "units" / f"{unit}.yaml"
-        file.write_text(file.read_text().replace("'true ", "'false "))
-        self.push(f"Fail {unit}")
-
     def push(self, message: str) -> None:
         """Commit and push all changes."""
         self.git("add", "-A")
@@ -163,30 +150,16 @@ class NylWorld(Checkout):
         shutil.rmtree(self.work / "units")
         self.push("Remove every unit")
 
-    def commit_to_push(self, path: str) -> None:
-        """Replace the unpushed commits with one that adds a new comment to a file."""
-        self.git("reset", "-q", "--hard", "origin/main")
-        with (self.work / path).open("a") as file:
-            file.write(f"# {time.monotonic_ns()}\n")
-        self.git("commit", "-qam", f"Change {path}")
-
-    def pre_push(self) -> Program:
-        """Return the installed pre-push hook, with the input that Git would give it for a push of HEAD."""
-        new, old = self.git_output("rev-parse", "HEAD", "origin/main").split()
-        (self.folder / "pushed").write_text(f"refs/heads/main {new} refs/heads/main {old}\n")
-        hook = "exec .git/hooks/pre-push origin ../remote.git < ../pushed"
-        return Program(("sh", "-c", hook), self.work, self.environ)
-
     def change_every_unit(self) -> None:
         """Declares, commits and pushes another value that every unit reads."""
         file = self.work / "bench.yaml"
         file.write_text(file.read_text().replace("replicas: 3", "replicas: 4"))
         self.push("Change every unit")
 
-    def reconcile(self, *arguments: str, exits: tuple[int, ...] = (0,)) -> Program:
+    def reconcile(self, *arguments: str) -> Program:
         """A run, four units at a time."""
         options = ("--concurrency", "4", "--quiet-unit-output", "--progress", "plain")
-        return self.program("reconcile", "-e", "bench", *options, *arguments, exits=exits)
+        return self.program("reconcile", "-e", "bench", *options, *arguments)
 
     def forget_cache(self) -> None:
         """Makes the next call a cold one."""
@@ -195,19 +168,19 @@ class NylWorld(Checkout):
 
 @dataclass(frozen=True)
 class Yardstick:
-    """A laid workload of floor.py or floor_render.py."""
+    """A laid workload of floor.py."""
 
     script: Path
     folder: Path
     environ: dict[str, str]
 
     @classmethod
-    def lay(cls, script: Path, folder: Path, units: int, *options: str) -> "Yardstick":
+    def lay(cls, script: Path, folder: Path, units: int) -> "Yardstick":
         """Lays the workload; nothing ran yet."""
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         stick = cls(script, folder / "floor", clean_environment(folder / "home"))
-        stick.program("lay", str(units), *options).once()
+        stick.program("lay", str(units)).once()
         return stick
 
     def program(self, operation: str, *arguments: str) -> Program:

@@ -1,16 +1,13 @@
 #!/usr/bin/env python3
 """Baseline for a run of N units: the minimum work, without validation, reports or recovery.
 
-    floor.py lay DIR N [--distinct]     lay DIR/work (checkout) and DIR/remote.git (bare) with N units
+    floor.py lay DIR N                  lay DIR/work (checkout) and DIR/remote.git (bare) with N units
     floor.py noop DIR                   everything up to date: decide that nothing runs
     floor.py full DIR                   everything runs, 4 shells at a time, with one push before each 4
-    floor.py plan DIR                   the same as noop, and print one line per unit
 
 A unit is units/uNNNN.yaml (12 lines; its command line holds two Jinja expressions) with one input file; odd units need
 the unit before them. Its key is a SHA-256 over the resolved spec, the blob ids of its inputs and, for odd units, the
 key of the unit before. Receipts are YAML files units/uNNNN.yaml at refs/heads/state on the remote, one commit per run.
-With --distinct every unit's command text differs, so no compiled
-template can be shared.
 
 Like nyl, a full run records each start on the remote and reads holds before it starts a unit. One atomic push does both
 for the next four units: it adds their starts and the previous results to the run ref, and it includes the lease ref. A
@@ -73,7 +70,7 @@ def blobs(cwd, ids):
     return out
 
 
-def lay(d, n, distinct):
+def lay(d, n):
     w = os.path.join(d, "work")
     os.makedirs(w)
     git(d, "init", "-q", "--bare", "-b", "main", "remote.git")
@@ -83,7 +80,7 @@ def lay(d, n, distinct):
     for k in range(n):
         u = f"u{k:04d}"
         dep = f"  dependsOn: [u{k - 1:04d}]\n" if k % 2 else "  dependsOn: []\n"
-        cmd = "true {{ values.replicas }} {{ unit.name }}" + (f" {k}" if distinct else "")
+        cmd = "true {{ values.replicas }} {{ unit.name }}"
         y = (
             f"apiVersion: bench/v1\nkind: Unit\nmetadata:\n  name: {u}\n  labels:\n    team: t{k % 7}\nspec:\n{dep}"
             f"  inputs:\n    files: [inputs/{u}.txt]\n    values:\n      replicas: {k % 5}\n"
@@ -183,15 +180,13 @@ def main():
     op = sys.argv[1]
     d = os.path.abspath(sys.argv[2])
     if op == "lay":
-        return lay(d, int(sys.argv[3]), "--distinct" in sys.argv)
+        return lay(d, int(sys.argv[3]))
     mark("start")
     w = os.path.join(d, "work")
     old, tip = recorded(w)
     units = resolve(w)
     todo = [u for u, x in units.items() if old.get(u) != x[2]]
     mark("decide")
-    if op == "plan":
-        print("\n".join(f"{'run ' if u in set(todo) else 'skip'} {u}" for u in units))
     if op == "full" and todo:
         pend = set(todo)
         waves = []

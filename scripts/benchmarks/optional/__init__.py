@@ -1,1 +1,0 @@
-"""Workloads that the Performance page omits. Select them with --only."""
