@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from urllib.parse import parse_qs
 
 from nyl.core.codes import Code
@@ -13,12 +13,17 @@ from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import Module, automatic_var_files, is_local_source, version_files
 from nyl.units.terraform.analysis.evaluation import Frame, Scope
 from nyl.units.terraform.analysis.file_reads import SYMLINK, FileReads
-from nyl.units.terraform.analysis.relevance import COMMAND_ARGUMENTS, NOT_READ, ModuleReferences, Pruner, expects_path
 from nyl.units.terraform.analysis.scan_cache import RecordingVariables, RootScan
 from nyl.units.terraform.analysis.syntax import HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, either, elements, is_known
 
 _MAX_NAMES = 5
+_COMMAND_ARGUMENTS = ("command", "commands", "program", "interpreter", "args", "working_dir")
+_NOT_READ = ("description", "tags", "output_path", "destination", "inline")
+"""Arguments whose paths the tool does not read."""
+_PATH_ARGUMENT = re.compile(
+    r"(^|_)(dir|directory|folder|root|path|file|filename|dockerfile|source|chart|context|script)s?$"
+)
 _REPOSITORY = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/")
 _REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")
 _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
@@ -37,13 +42,8 @@ _CONSTANT_DATA = frozenset(
 _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 
 
-def scan_root(
-    tree: SourceTree, request: RootScan, variables: RecordingVariables, *, prunes: bool = True
-) -> DiscoveredInputs:
-    """Return a root module's inputs, with every declared file that it cannot read as `unused`.
-
-    `prunes` skips the arguments that cannot refer to a file, which does not change the result.
-    """
+def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
+    """Return a root module's inputs, with every declared file that it cannot read as `unused`."""
     root = request.root
     listed = frozenset(request.listed)
     declared = frozenset(request.declared)
@@ -53,15 +53,11 @@ def scan_root(
         reads.add(file)
     module = reads.module(root)
     scope = Scope(module, variables.value, partial(_workspace, module, variables), reads)
-    references = partial(_references, tree, request.program)
     moving: Mapping[str, Location] = {}
     try:
-        pruner = Pruner(references, module, variables.relevance, variables.workspace_relevance) if prunes else None
-        scopes = list(_scan_module(scope, reads, pruner))
+        scopes = list(_scan_module(scope, reads))
         moving = _moving_modules(scopes)
     except RecursionError:
-        if prunes:  # Evaluating every argument in order resolves a long chain of references one link at a time.
-            return scan_root(tree, request, variables, prunes=False)
         reads.unbounded.add(Location(root))
     warnings = list(_module_warnings(moving))
     programs = [block.location for loaded in reads.loaded.values() for block in loaded.blocks if runs_program(block)]
@@ -88,10 +84,6 @@ def scan_root(
 def _workspace(module: Module, variables: RecordingVariables) -> Value:
     can_rename = module.backend is not None and module.backend.name in ("cloud", "remote")
     return either([variables.workspace(), ANY]) if can_rename else variables.workspace()
-
-
-def _references(tree: SourceTree, program: str, module: Module) -> ModuleReferences:
-    return tree.remember(("terraform-references", module.directory, program), lambda _: ModuleReferences(module))
 
 
 def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
@@ -142,21 +134,19 @@ def can_move(source: object, version: object) -> bool:
     return bool(_REGISTRY.fullmatch(source)) and is_known(version) and not _EXACT_VERSION.fullmatch(version)
 
 
-def _scan_module(scope: Scope, reads: FileReads, pruner: Pruner | None) -> Iterator[Scope]:
+def _scan_module(scope: Scope, reads: FileReads) -> Iterator[Scope]:
     """Evaluate the expressions of a module and of the local modules that it calls, and yield their scopes."""
     yield scope
-    for index, block in enumerate(scope.module.blocks):
+    for block in scope.module.blocks:
         children = scope.children(block) if block.type == "module" else []
-        if children:
-            pruners = pruner.call(index, [child.module for child in children]) if pruner else [None] * len(children)
-            for child, child_pruner in zip(children, pruners, strict=True):
-                yield from _scan_module(child, reads, child_pruner)
-        # Other blocks only pass values on; a directory in a local value is not necessarily read in full.
-        is_consumer = not children and block.type not in ("locals", "output", "variable", "terraform")
-        if relevant := pruner.prune(index, is_consumer=is_consumer) if pruner else block:
-            arguments = list(block_arguments(scope, relevant, Frame((block.location.file,))))
-            if is_consumer:
-                _scan_arguments(block, arguments, reads)
+        for child in children:
+            yield from _scan_module(child, reads)
+        # Evaluating an argument records the files that its functions read, so every block is evaluated.
+        arguments = list(block_arguments(scope, block, Frame((block.location.file,))))
+        # A directory in a value that is only passed on, such as a local value, is not necessarily read in full.
+        only_passes_values = bool(children) or block.type in ("locals", "output", "variable", "terraform")
+        if not only_passes_values:
+            _scan_arguments(block, arguments, reads)
 
 
 def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tuple[str, Value]]:
@@ -176,7 +166,7 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
     while pending:
         name, value = pending.pop()
         identity = (name, value if isinstance(value, str) else id(value))
-        if name in NOT_READ or identity in seen:
+        if name in _NOT_READ or identity in seen:
             continue
         seen.add(identity)
         if isinstance(value, Choice):
@@ -189,7 +179,7 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
             elif name in LOCAL_PATH_ARGUMENTS and _is_archive(block):
                 reads.archived.add((block.location, value))
             for path in _paths(name, value):
-                reads.mention(path, narrow=name in COMMAND_ARGUMENTS or ANY in path)
+                reads.mention(path, narrow=name in _COMMAND_ARGUMENTS or ANY in path)
 
 
 def _is_archive(block: HclBlock) -> bool:
@@ -202,8 +192,14 @@ def _is_output_or_source(block: HclBlock, argument: str) -> bool:
     return block.type == "module" and argument == "source"
 
 
+@cache
+def _expects_path(argument: str) -> bool:
+    """Return whether an argument's name suggests that its value is a path."""
+    return argument in _COMMAND_ARGUMENTS or _PATH_ARGUMENT.search(argument) is not None
+
+
 def _paths(argument: str, value: str) -> list[str]:
-    is_path = expects_path(argument)
+    is_path = _expects_path(argument)
     if not is_path and "/" not in value:
         return []
     words = {

@@ -19,14 +19,13 @@ from nyl.core.diagnostics import Diagnostic, Location, Severity
 from nyl.units.inputs import DiscoveredInputs
 from nyl.units.source_tree import ResolvedPath, SourceTree
 from nyl.units.terraform.analysis.configuration import UNKNOWN, RootVariables
-from nyl.units.terraform.analysis.relevance import Relevance, relevance_of
-from nyl.units.terraform.analysis.values import ANY, Value
+from nyl.units.terraform.analysis.values import Value
 
 _T = TypeVar("_T")
 _Query: TypeAlias = tuple[str, str]
 """The name of a query, and the path or variable that it is about."""
 
-_NAMESPACE = "terraform-inputs/9"
+_NAMESPACE = "terraform-inputs/10"
 _MAX_VARIABLE_SETS = 16
 _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
     "content": SourceTree.content_id,
@@ -39,11 +38,9 @@ _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
     "submodules": SourceTree.submodules_above,
 }
 _VARIABLE_QUERIES: Mapping[str, Callable[[RootVariables, str], Any]] = {
-    "relevance": lambda variables, name: relevance_of(variables.value(name, ANY)),
     # The default comes from the module, which is among the recorded files.
     "value": lambda variables, name: variables.value(name, UNKNOWN),
     "workspace": lambda variables, _: variables.workspace,
-    "workspace-relevance": lambda variables, _: relevance_of(variables.workspace),
 }
 
 
@@ -74,25 +71,14 @@ class RecordingVariables:
         self.queries.add(("value", name))
         return self._variables.value(name, default)
 
-    def relevance(self, name: str) -> Relevance:
-        """Return whether the value that is set for an input variable may contain a path."""
-        return Relevance(self._ask("relevance", name))
-
     def workspace(self) -> Value:
         """Return the value of `terraform.workspace`."""
-        return self._ask("workspace", "")
-
-    def workspace_relevance(self) -> Relevance:
-        """Return whether the workspace may contain a path."""
-        return Relevance(self._ask("workspace-relevance", ""))
+        self.queries.add(("workspace", ""))
+        return self._variables.workspace
 
     def digest(self, queries: Iterable[Sequence[str]]) -> str:
         """Identify the answers to some queries, without recording them."""
         return _digest([(query, name, _VARIABLE_QUERIES[query](self._variables, name)) for query, name in queries])
-
-    def _ask(self, query: str, name: str) -> Any:
-        self.queries.add((query, name))
-        return _VARIABLE_QUERIES[query](self._variables, name)
 
 
 class _RecordingTree(SourceTree):

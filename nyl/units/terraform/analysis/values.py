@@ -209,7 +209,4 @@ FUNCTIONS: Mapping[str, Callable[..., Value]] = {
     **dict.fromkeys(("nonsensitive", "pathexpand", "sensitive", "tomap"), lambda value: value),
     **dict.fromkeys(("compact", "concat", "distinct", "reverse", "sort", "tolist", "values"), _some_of),
 }
-"""Operators and functions by name, for use with `apply`. All others evaluate to `ANY`.
-
-`relevance` assumes that none of them returns a slash, or a map key, that its arguments do not contain.
-"""
+"""Operators and functions by name, for use with `apply`. All others evaluate to `ANY`."""

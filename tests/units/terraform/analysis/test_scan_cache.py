@@ -106,7 +106,7 @@ def scans() -> Iterator[Mock]:
 def test_after_any_edit_the_cached_result_equals_a_complete_analysis(cache: Cache, scans: Mock) -> None:
     for seed in range(12):
         for files, spec in histories(seed, 25):
-            with patch.object(input_discovery, "cached_scan", lambda _, *given: scan_root(*given, prunes=False)):
+            with patch.object(input_discovery, "cached_scan", lambda _, *given: scan_root(*given)):
                 expected = discover(tree_of(files, cache), **spec)
             assert discover(tree_of(files, cache), **spec) == expected, (seed, files, spec)
     assert 60 < scans.call_count < 260, "the edits must cause both hits and misses"
@@ -122,10 +122,10 @@ SHARED = {
 }
 
 
-def test_environments_share_a_scan_unless_a_variable_may_be_a_path(scans: Mock) -> None:
+def test_environments_share_a_scan_unless_a_variable_that_it_read_differs(scans: Mock) -> None:
     tree = tree_of({**SHARED, "data/b": ""})
     for name in ("dev", "staging", "prod"):
-        found = discover(tree, variables={"env": name}, workspace=name, backend={"key": name})
+        found = discover(tree, variables={"env": "all", "unread": name}, backend={"key": name})
         assert (found.required, found.possible) == ({*SHARED}, set())
     assert scans.call_count == 1
     assert discover(tree, variables={"env": "../data/b"}).possible == {"data/b"}
