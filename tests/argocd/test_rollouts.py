@@ -9,7 +9,7 @@ import pytest
 from tests.support.faults.crashes import kill
 from tests.support.servers.argocd import ARGO
 from tests.support.servers.image_registry import buildah_environment, image_registry
-from tests.support.servers.kube_api import GUEST
+from tests.support.servers.kube_api import GUEST, definition
 from tests.support.worlds.declarations import from_artifact
 from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, hook, resource
 
@@ -234,6 +234,15 @@ def test_a_degraded_rollout_may_recover_and_a_stuck_sync_is_named(world, argocd)
     argocd.api.request("PATCH", f"{ARGO}/applications/{web}", {"status": {"operationState": {"phase": "Terminating"}}})
     argocd.until(lambda: image(world, argocd) == "web:3", web)
     reapply(world)
+    assert healthy(world) == "pass"
+
+
+@pytest.mark.long
+def test_a_new_crd_passes_before_argo_cds_own_refresh(world):
+    # Argo CD can keep a new CRD's first health until it refreshes the Application, which it does every two minutes.
+    world.publication(attestations=HEALTHY, timeout="90s").release("web", deployment()).deploy("web")
+    world.release("web", deployment(), definition(f"{world.name}.example.com", "Widget", {})).commit()
+    world.reconcile(timeout=150)
     assert healthy(world) == "pass"
 
 
