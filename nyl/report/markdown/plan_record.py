@@ -21,6 +21,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.results import Action, EnvironmentReport, PendingDestructions, Report, UnitReport
 from nyl.engine.rules.comment_approvals import PlanComment
 from nyl.engine.rules.reviewed_plan import ShownUnit
+from nyl.project.units import PUBLICATION_KIND
 from nyl.report.markdown.escape import clipped, code, table
 from nyl.report.markdown.records import decode_record, encode_record, last_line
 from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
@@ -260,12 +261,17 @@ def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
 
 def _identity(unit: Mapping[str, Any]) -> list[str | None]:
     """Return the digests that tell two plans of a unit apart."""
-    removes_volume = any("volume" in resource for resource in unit.get("resources", ()))
-    # Any merge to the unit changes its inputs, even if this plan stays the same. They still count for a volume, because
-    # a publication's digest does not cover the removed file's content, such as `Prune=false`.
-    if "changeDigest" in unit and not removes_volume:
+    with_inputs = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
+    # A publication's digest does not cover the content of a removed file, such as its `Prune=false`.
+    if any("volume" in resource for resource in unit.get("resources", ())):
+        return with_inputs
+    # Otherwise the inputs are a last resort, because any merge to the unit changes them.
+    if "changeDigest" in unit:
         return [unit["changeDigest"]]
-    return [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
+    # A publication that waits for an image has no digest yet, but its provisional plan identifies the written objects.
+    if unit.get("kind") == PUBLICATION_KIND and "resourceValues" in unit:
+        return [digest(unit["resourceValues"])]
+    return with_inputs
 
 
 def _digest(value: object) -> str:

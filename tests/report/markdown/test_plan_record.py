@@ -50,11 +50,13 @@ CLAIM = {"address": "PersistentVolumeClaim/data", "action": "delete", "volume": 
     [
         ({"changeDigest": "1", "resources": [{"address": "Service/web", "action": "delete"}]}, False),
         ({"changeDigest": "1", "resources": [CLAIM]}, True),
-        ({}, True),
+        ({"kind": "KubernetesPublication", "resourceValues": {}}, False),
+        ({"kind": "KubernetesPublication"}, True),
+        ({"kind": "OpenTofu", "resourceValues": {}}, True),
     ],
 )
 @pytest.mark.parametrize("field", ["executionKey", "inputsDigest"])
-def test_other_inputs_are_a_difference_only_for_a_volume_or_without_a_digest(plan, differs, field) -> None:
+def test_other_inputs_are_a_difference_only_for_a_volume_or_an_unidentified_plan(plan, differs, field) -> None:
     def with_inputs(value):
         unit = {"action": "execute", field: value, **plan}
         return plan_record({"environments": {"dev": {"source": "abc", "units": {"app": unit}}}})

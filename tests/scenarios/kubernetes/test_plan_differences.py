@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from nyl.report.markdown.plan_record import differences, plan_record
-from tests.support.worlds.publications import PublicationWorld
+from tests.support.worlds.publications import IMAGE, PublicationWorld
 from tests.support.worlds.rollouts import claim, deployment, resource
 
 
@@ -17,7 +17,7 @@ def release(world, name, *objects):
 
 def recorded_plan(world):
     world.commit()
-    return plan_record(json.loads(world.plan().stdout))
+    return plan_record(json.loads(world.plan("--preview").stdout))
 
 
 def group(world, **spec):
@@ -33,20 +33,21 @@ def group(world, **spec):
     ],
     ids=["another Release", "another written object", "a lost protection"],
 )
-def test_an_earlier_merge_is_a_difference_only_if_the_plan_changes(tmp_path, proposed, merge, differs):
+@pytest.mark.parametrize("image", [IMAGE, f"{IMAGE}2"], ids=["planned", "provisional"])
+def test_an_earlier_merge_is_a_difference_only_if_the_plan_changes(tmp_path, proposed, merge, differs, image):
     world = PublicationWorld(tmp_path)
     group(world, syncPolicy={"syncOptions": ["Prune=false"]})
     release(world, "api", deployment())
     release(world, "db", deployment(), claim())
     world.initialise().reconcile()
-    release(world, "db", *proposed)
+    release(world.image(image), "db", *proposed)
     reviewed = recorded_plan(world)
 
-    release(world, "db", deployment(), claim())
+    release(world.image(), "db", deployment(), claim())
     merge(world)
     world.commit()
     world.reconcile()
-    release(world, "db", *proposed)
+    release(world.image(image), "db", *proposed)
     assert bool(differences(reviewed, recorded_plan(world))) is differs
 
 
