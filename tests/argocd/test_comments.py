@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.worlds.rollouts import claim, deployment, resource
+from tests.support.worlds.rollouts import AUTOMATED, claim, deployment, resource
 
 pytestmark = pytest.mark.long
 
@@ -31,10 +31,10 @@ def identity(world, kind, address):
     return found[0] if len(found) == 1 else None
 
 
-def publish_and_compare(world, *releases):
+def publish_and_compare(world, *synced):
     """Publish the working tree, and check each line of its comment against the cluster.
 
-    Return the names of the lost volumes, other lost objects and kept objects. `releases` remain afterwards.
+    Return the names of the lost volumes, other lost objects and kept objects. The Releases `synced` sync automatically.
     """
     world.commit()
     report = world.tmp / "plan.md"
@@ -50,13 +50,10 @@ def publish_and_compare(world, *releases):
     assert (f"**{len(volumes + others)} planned destruction" in comment) is bool(volumes + others)
 
     world.reconcile()
-    world.argocd.refresh(world.catalog)
-    for release in map(world.of, releases):
-        world.argocd.until(lambda release=release: world.argocd.application(release))
-        world.argocd.refresh(release)
+    world.argocd.refresh(world.catalog, *map(world.of, synced))
     for each in (*volumes, *others):
         world.argocd.until(lambda each=each: identity(world, *each) != before[each], world.catalog)
-    world.argocd.wait_until_synced(world.catalog)
+    world.argocd.wait_until_synced(world.catalog, *map(world.of, synced))
     assert [each for each in kept if identity(world, *each) != before[each]] == []
     return [{f"{kind} {re.split('[/-]', address)[-1]}" for kind, address in each} for each in (volumes, others, kept)]
 
@@ -80,13 +77,20 @@ def test_a_deleted_namespace_takes_its_protected_claim_along(world):
     assert (volumes, kept) == ({"Namespace db", "PersistentVolumeClaim data"}, set())
 
 
+def test_a_groups_protection_keeps_a_claim_that_leaves_its_release(world):
+    world.group(syncPolicy=AUTOMATED | {"syncOptions": ["Prune=false"]})
+    world.release("db", deployment(), protected(claim(), options="")).deploy("db")
+    world.release("db", deployment("web:2"))
+    assert publish_and_compare(world, "db") == [set(), set(), {"PersistentVolumeClaim data"}]
+
+
 def test_a_renamed_release_loses_its_claim(world):
     world.group(namespace=RETAIN).release("db", claim(), protected(claim("archive"))).deploy("db")
     old = world.root / "applications/shop/db.yaml"
     world.write("applications/shop/postgres.yaml", old.read_text().replace("name: db\n", "name: postgres\n"))
     # The new Application does not sync, because a race with it decides whether Argo CD deletes an object.
     world.group(namespace=RETAIN, syncPolicy={}).remove("applications/shop/db.yaml")
-    assert publish_and_compare(world, "postgres") == [
+    assert publish_and_compare(world) == [
         {"PersistentVolumeClaim data"},
         {"Application.argoproj.io db"},
         {"Namespace db", "PersistentVolumeClaim archive"},
@@ -98,7 +102,6 @@ def test_a_release_that_moves_to_another_group_keeps_everything(world):
     world.group("storage").release("db", claim(), service(), group="storage").remove("applications/shop/db.yaml")
     kept = {"Namespace db", "PersistentVolumeClaim data", "Service web"}
     assert publish_and_compare(world, "db") == [set(), set(), kept]
-    world.argocd.wait_until_synced(world.of("db"))
 
 
 def test_an_object_that_moves_to_another_release_is_kept_only_with_a_protection(world):

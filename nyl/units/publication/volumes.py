@@ -84,10 +84,16 @@ def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFil
 
 def _is_spared(removal: _Removal, new: TreeFiles) -> bool:
     """Return whether Argo CD itself leaves the object in the cluster."""
+    application = removal.application
     # A teardown makes the catalog prune its Applications, although the catalog itself is removed without them.
-    if removal.application is None or removal.application.is_catalog:
+    if application is None or application.is_catalog:
         return False
-    return removal.is_kept or _moves_with_directory(removal, new)
+    if _moves_with_directory(removal, new):
+        return True
+    # An Application that remains can sync the removal before the catalog has given it new options.
+    if removal.successor is not None and is_lost(removal.manifest, application, successor=application):
+        return False
+    return removal.is_kept
 
 
 def _moves_with_directory(removal: _Removal, new: TreeFiles) -> bool:

@@ -92,17 +92,19 @@ def test_lost_volumes_come_first_and_kept_objects_last_without_counting_as_destr
         ResourceChange("Deployment/web", ResourceAction.REPLACE, is_kept=True),
         KEPT,
         ResourceChange("ConfigMap/web", ResourceAction.DELETE),
+        ResourceChange("Dashboard/web", ResourceAction.DELETE, volume=Volume("dashboard", "web", is_unknown_kind=True)),
         ResourceChange("PersistentVolumeClaim/data", ResourceAction.DELETE, volume=Volume("pvc", "data")),
     )
     text = commented(publication(*changes))
     assert (
-        "> [!CAUTION]\n> **2 planned destructions and 2 kept objects**\n>\n"
+        "> [!CAUTION]\n> **3 planned destructions and 2 kept objects**\n>\n"
         "> - k8s: PersistentVolumeClaim/data will be removed, which can lose data\n"
+        "> - k8s: Dashboard/web will be removed, which can lose data\n"
         "> - k8s: ConfigMap/web will be removed\n"
         "> - k8s: Deployment/web will move in the tree, and Argo CD is set to keep it\n"
         "> - k8s: Namespace/shop will leave the tree, and Argo CD is set to keep it\n"
     ) in text.replace("`", "")
-    assert "Resources: **2 to destroy**, 2 to keep." in text
+    assert "Resources: **3 to destroy**, 2 to keep." in text
     assert recorded(text) == {change.address for change in changes}
 
 

@@ -22,9 +22,10 @@ VERSIONS = {
 }
 
 
-def tree(options: dict[str, str], directory: str = "web", **destination: str) -> TreeFiles:
+def tree(options: dict[str, str], directory: str = "web", default: str = "", **destination: str) -> TreeFiles:
     """Return an Application with an object of each kind, which has these sync options."""
     spec = {"source": {"path": f"prod/{directory}"}, "destination": {"namespace": "web", **destination}}
+    spec["syncPolicy"] = {"syncOptions": [default]}
     files = {f"{APPLICATIONS_DIRECTORY}web.yaml": {**APPLICATION, "spec": spec}}
     for kind, option in options.items():
         metadata = {"name": "web", "annotations": {"argocd.argoproj.io/sync-options": option}}
@@ -70,6 +71,7 @@ def test_a_protection_counts_only_if_it_covers_the_removal(options, new, is_prot
     {
         "a pruned claim": ({CLAIM: "Delete=false"}, tree({}), []),
         "a protected claim": ({CLAIM: "Prune=false"}, tree({}), [CLAIM]),
+        "a protection that comes with the removal": ({CLAIM: ""}, tree({}, default="Prune=false"), []),
         "a claim whose pruning waits": ({CLAIM: "Prune=confirm"}, tree({}), []),
         "a renamed Release's claim": ({CLAIM: "Prune=false"}, NO_FILES, []),
         "a retained Namespace": ({"Namespace": "Delete=false", "Service": ""}, NO_FILES, ["Namespace"]),
@@ -85,6 +87,12 @@ def test_an_object_is_kept_only_if_nothing_deletes_it(options, new, kept):
     old = tree(options)
     removed = old.manifests(f"web/{kind}" for kind in options)
     assert kept_addresses(removed, old, new) == {str(removed[f"web/{kind}"].identity) for kind in kept}
+
+
+@table("default, kept", {"stays": ("Prune=false", 1), "leaves too": ("", 0)})
+def test_an_applications_protection_counts_only_if_it_stays(default, kept):
+    old = tree({CLAIM: ""}, default="Prune=false")
+    assert len(kept_addresses(old.manifests([f"web/{CLAIM}"]), old, tree({}, default=default))) == kept
 
 
 def test_no_object_of_the_catalog_or_outside_an_application_is_kept():
