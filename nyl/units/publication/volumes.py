@@ -5,8 +5,7 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct
 
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, Manifest, kind_of
-from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles
-from nyl.kubernetes.publication.removals import is_lost
+from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, is_deleted_with
 from nyl.units.outcomes import Volume
 
 _NAMESPACE = ("", "Namespace")
@@ -28,13 +27,24 @@ class _Removal(Struct, frozen=True):
 
     @property
     def is_kept(self) -> bool:
-        return self.application is not None and not is_lost(self.manifest, self.application, self.successor)
+        if self.application is None:
+            return False
+        if self.successor is None:
+            return not is_deleted_with(self.application, self.manifest)
+        return self._prune_options == {"false"}
 
     @property
     def needs_confirmation(self) -> bool:
-        if self.successor is not None:
-            return self.successor.option(self.manifest, "Prune") == "confirm"
-        return self.application is not None and self.application.option(self.manifest, "Delete") == "confirm"
+        if self.application is None:
+            return False
+        if self.successor is None:
+            return self.application.option(self.manifest, "Delete") == "confirm"
+        return "confirm" in self._prune_options and self._prune_options <= {"confirm", "false"}
+
+    @property
+    def _prune_options(self) -> set[str]:
+        """The old and the new option. An Application can sync the removal before the catalog has updated it."""
+        return {each.option(self.manifest, "Prune") for each in (self.application, self.successor) if each}
 
     @property
     def namespace(self) -> str:
@@ -84,16 +94,10 @@ def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFil
 
 def _is_spared(removal: _Removal, new: TreeFiles) -> bool:
     """Return whether Argo CD itself leaves the object in the cluster."""
-    application = removal.application
     # A teardown makes the catalog prune its Applications, although the catalog itself is removed without them.
-    if application is None or application.is_catalog:
+    if removal.application is None or removal.application.is_catalog:
         return False
-    if _moves_with_directory(removal, new):
-        return True
-    # An Application that remains can sync the removal before the catalog has given it new options.
-    if removal.successor is not None and is_lost(removal.manifest, application, successor=application):
-        return False
-    return removal.is_kept
+    return removal.is_kept or _moves_with_directory(removal, new)
 
 
 def _moves_with_directory(removal: _Removal, new: TreeFiles) -> bool:

@@ -57,6 +57,8 @@ def tree(options: dict[str, str], directory: str = "web", default: str = "", **d
             {"database.example.com": False},
         ),
         "a kept database": ({"Database": "Prune=false"}, tree({}), {}),
+        "a protection that comes with the removal": ({CLAIM: ""}, tree({}, default="Prune=false"), {"pvc": False}),
+        "a confirmation that comes with it": ({CLAIM: ""}, tree({}, default="Prune=confirm"), {"pvc": False}),
         "a known kind without data": ({"ServiceMonitor": "", "Service": ""}, tree({}), {}),
     },
 )
