@@ -59,7 +59,7 @@ class ArgoCD:
         for name in names:
             self.until(lambda name=name: self.application(name), name)
             self.refresh(name)
-            self.until(lambda name=name: _state(self.application(name)) == ("Synced", health), name)
+            self.until(lambda name=name: self._has_synced(name, health), name)
 
     def sync_message(self, name: str) -> str:
         """Return the message of an Application's latest sync. A sync that has just started has none."""
@@ -79,6 +79,14 @@ class ArgoCD:
             for path in (f"{ARGO}/applications/{item['metadata']['name']}" for item in applications):
                 self.api.request("PATCH", path, {"metadata": {"finalizers": None}})
                 self.api.request("DELETE", path)
+
+    def _has_synced(self, name: str, health: str) -> bool:
+        state = _state(self.application(name))
+        if state and state[0] == "Synced" and state[1] != health:
+            # After creating a CRD, Argo CD can keep an outdated health until its next refresh.
+            time.sleep(1)
+            self.refresh(name)
+        return state == ("Synced", health)
 
     def _objects(self, namespace: str) -> Iterator[tuple[str, Any]]:
         if found := self.api.get(f"/api/v1/namespaces/{namespace}"):
