@@ -57,31 +57,23 @@ def find_lineage(
     and is only called for commits since the environment last selected the unit, and for their parents.
     """
     tip = next(iter(graph))
-    searched, found = _search(unit, graph, declared)
+    searched, found = _search_back(unit, graph, declared)
     roots = tuple(commit for commit in searched if commit not in found and not graph[commit])
+
     for commit in reversed(searched):
         if commit in found or not declared(commit):
             continue
-        # A merged branch can end the search before a parent that another branch still continues from.
         parents = {parent: declared(parent) for parent in graph[commit]}
-        previous = {
-            parent: declaration
-            for parent, documents in parents.items()
-            if (declaration := found.get(parent) or selected_declaration(unit, documents))
-        }
-        if successor := _successor(declared(commit), parents, previous):
-            found[commit] = successor
+        if continuation := _continuation(unit, declared(commit), parents, found):
+            found[commit] = continuation
     if tip in found:
-        return Lineage({tip: found[tip]}, (), roots)
-    reached = {tip}
-    edges = list[tuple[str, str]]()
-    for commit in searched:
-        if commit in reached and commit not in found:
-            reached.update(graph[commit])
-            edges += [(parent, commit) for parent in graph[commit] if parent in found]
+        return Lineage(newest={tip: found[tip]}, roots=roots)
+
+    edges = _disappearances(tip, graph, searched, found)
+    newest = {parent: found[parent] for parent, _ in edges}
     # Merging a branch that predates the removal does not remove the unit again.
-    removals = [(parent, commit) for parent, commit in edges if graph[commit][0] == parent] or edges
-    return Lineage({parent: found[parent] for parent, _ in edges}, tuple(removals), roots)
+    from_first_parents = [(parent, commit) for parent, commit in edges if graph[commit][0] == parent]
+    return Lineage(newest=newest, removals=tuple(from_first_parents or edges), roots=roots)
 
 
 def selected_declaration(unit: str, declarations: Iterable[Declaration]) -> Declaration | None:
@@ -100,12 +92,14 @@ def decide_policy(
     lists other commits and policies, which can only add Retain. `inherited(a, b)` returns whether b's history contains
     the Retain of commit a.
     """
-    teardowns = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
-    remaining = {
-        policy
-        for commit, policy in (*newest.items(), *recorded)
-        if policy is not DeletionPolicy.TEARDOWN and not any(inherited(commit, other) for other in teardowns)
-    }
+    teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
+    remaining = set[DeletionPolicy | None]()
+    for commit, policy in (*newest.items(), *recorded):
+        if policy is DeletionPolicy.TEARDOWN:
+            continue
+        is_superseded = any(inherited(commit, later) for later in teardown_commits)
+        if not is_superseded:
+            remaining.add(policy)
     if DeletionPolicy.RETAIN in remaining:
         return DeletionPolicy.RETAIN
     return None if remaining else DeletionPolicy.TEARDOWN
@@ -125,7 +119,9 @@ class RecordedKinds(Struct, frozen=True):
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
         """Return the document with `policy`, or else with its entry in `policies`."""
         policy = policy or self.policies.get(document.unit.uid or "")
-        return document if policy is None else with_policy(document, policy, tears_down=self.tears_down(document))
+        if policy is None:
+            return document
+        return _replace_policy(document, policy, tears_down=self.tears_down(document))
 
     def tears_down(self, document: DesiredUnit) -> bool:
         """Return whether the unit supports teardown. Assume that it does if its driver is missing."""
@@ -135,19 +131,20 @@ class RecordedKinds(Struct, frozen=True):
     def leaving_effect(self, document: DesiredUnit) -> LeavingEffect:
         """Determine the effect of leaving from the recorded deletion, the deletion policy, or teardown support."""
         document = self.with_policy(document)
-        declared = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
+        has_retain = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
         deletion = document.deletion
         if deletion is not None and deletion.intent is DeletionIntent.TEARDOWN:
             return LeavingEffect.TEARDOWN
         if deletion is not None and deletion.reason is DeletionReason.DECOMMISSION:
             return LeavingEffect.RELEASE
-        if declared:
+        if has_retain:
             return LeavingEffect.RETAIN
         if deletion is None and self.tears_down(document):
             return LeavingEffect.TEARDOWN
         # A rollback may precede a forward-only unit. Without its receipt, the unit would later run in any version.
-        is_kept = is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly")
-        return LeavingEffect.RETAIN if is_kept else LeavingEffect.RELEASE
+        if is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly"):
+            return LeavingEffect.RETAIN
+        return LeavingEffect.RELEASE
 
     def reports_digest(self, document: DesiredUnit) -> bool:
         """Return whether the unit's driver is installed and reports change digests."""
@@ -184,17 +181,16 @@ class RecordedKinds(Struct, frozen=True):
         return driver
 
 
-def with_policy(document: DesiredUnit, policy: DeletionPolicy, *, tears_down: bool) -> DesiredUnit:
+def _replace_policy(document: DesiredUnit, policy: DeletionPolicy, *, tears_down: bool) -> DesiredUnit:
     """Return the document with this deletion policy, which also applies to its pending deletion."""
     if policy is policy_of(document.resolved_spec) or not follows_source(document):
         return document
     deletion = document.deletion
-    field = {_FIELD: policy.value}
     if deletion is not None:
         destroys = tears_down and policy is DeletionPolicy.TEARDOWN
         deletion = replace(deletion, intent=DeletionIntent.TEARDOWN if destroys else DeletionIntent.RETAIN)
-    spec = {**document.spec, **field}
-    resolved = {**document.resolved_spec, **field}
+    spec = {**document.spec, _FIELD: policy.value}
+    resolved = {**document.resolved_spec, _FIELD: policy.value}
     return replace(document, spec=spec, resolved_spec=resolved, deletion=deletion)
 
 
@@ -208,9 +204,10 @@ def follows_source(document: DesiredUnit) -> bool:
 
     It cannot once the unit's teardown is due, or once the unit is retained for good.
     """
-    before = document.hold.before if document.hold else document.lifecycle
-    is_retained_for_good = before is LifecycleState.RETAINED and spared_since(document) is None
-    return document.unit.uid is not None and not is_retained_for_good and not is_permitted(document)
+    state_without_hold = document.hold.before if document.hold else document.lifecycle
+    if state_without_hold is LifecycleState.RETAINED and spared_since(document) is None:
+        return False
+    return document.unit.uid is not None and not is_permitted(document)
 
 
 def spared_since(document: DesiredUnit) -> str | None:
@@ -224,45 +221,75 @@ def spared_since(document: DesiredUnit) -> str | None:
     return document.spared_since
 
 
-def _search(
+def _search_back(
     unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
-) -> tuple[dict[str, None], dict[str, Declaration]]:
+) -> tuple[list[str], dict[str, Declaration]]:
     """Return the commits back to the unit's last selected declarations, children first, and those declarations."""
-    searched = dict[str, None]()
+    searched = list[str]()
     found = dict[str, Declaration]()
-    pending = {next(iter(graph))}
-    older = set[str]()
+    to_visit = {next(iter(graph))}
+    ancestors_of_found = set[str]()
     for commit, parents in graph.items():
-        if not pending:
+        if not to_visit:
             break
-        pending.discard(commit)
-        if commit not in older:
-            searched[commit] = None
-            if declaration := selected_declaration(unit, declared(commit)):
-                found[commit] = declaration
-        (older if commit in older or commit in found else pending).update(parents)
+        to_visit.discard(commit)
+        if commit in ancestors_of_found:
+            ancestors_of_found.update(parents)
+            continue
+        searched.append(commit)
+        if declaration := selected_declaration(unit, declared(commit)):
+            found[commit] = declaration
+            ancestors_of_found.update(parents)
+        else:
+            to_visit.update(parents)
     return searched, found
 
 
-def _successor(
-    declarations: Sequence[Declaration], parents: Mapping[str, Sequence[Declaration]], found: Mapping[str, Declaration]
+def _continuation(
+    unit: str,
+    declarations: Sequence[Declaration],
+    parents: Mapping[str, Sequence[Declaration]],
+    found: Mapping[str, Declaration],
 ) -> Declaration | None:
     """Return the deselected or renamed document that continues a parent's declaration.
 
     Another environment's unit with the same name does not: it already existed next to the declaration.
     """
-    previous = [found[parent] for parent in parents if parent in found]
-    others = [each for parent, documents in parents.items() for each in documents if each != found.get(parent)]
+    previous = list[Declaration]()
+    other_units = list[Declaration]()
+    for parent, documents in parents.items():
+        # A merged branch can end the search before a parent that another branch still continues from.
+        own = found.get(parent) or selected_declaration(unit, documents)
+        if own is not None:
+            previous.append(own)
+        other_units += [each for each in documents if each != own]
+    return _safest(new for new in declarations if any(_is_same_unit(new, old, other_units) for old in previous))
 
-    def continues(new: Declaration, old: Declaration) -> bool:
-        if new.name != old.name:
-            return (new.selected or new.policy is DeletionPolicy.RETAIN) and old.name in new.moved_from
+
+def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Declaration]) -> bool:
+    if new == old:
+        return True
+    if new.name != old.name:
+        return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
+    namesakes = [other for other in other_units if other.name == new.name]
+    if any(other.labels == new.labels for other in namesakes):
+        return False
+    if any(other.file == new.file for other in namesakes):
         # A file that contains both units is ambiguous, so it can only add Retain.
-        may_share = new.file == old.file and new.policy is not DeletionPolicy.TEARDOWN
-        namesakes = (other for other in others if other.name == new.name)
-        return not any(other.labels == new.labels or (other.file == new.file and not may_share) for other in namesakes)
+        return new.file == old.file and new.policy is not DeletionPolicy.TEARDOWN
+    return True
 
-    return _safest(new for new in declarations if any(new == old or continues(new, old) for old in previous))
+
+def _disappearances(
+    tip: str, graph: Mapping[str, Sequence[str]], searched: Iterable[str], found: Mapping[str, Declaration]
+) -> list[tuple[str, str]]:
+    reached = {tip}
+    edges = list[tuple[str, str]]()
+    for commit in searched:
+        if commit in reached and commit not in found:
+            reached.update(graph[commit])
+            edges += [(parent, commit) for parent in graph[commit] if parent in found]
+    return edges
 
 
 def _safest(declarations: Iterable[Declaration]) -> Declaration | None:

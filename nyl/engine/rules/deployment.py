@@ -27,12 +27,13 @@ def undeployed_units(
     `outdated` are the units without a receipt for their inputs. The result only shrinks until the next promotion, so
     that a later change does not make a deployed promotion incomplete.
     """
-    known = stored.undeployed_units if stored else None
+    recorded = stored.undeployed_units if stored else None
     if sequence is None:
-        return known
-    if stored is None or known is None or sequence != stored.applied_promotion_sequence or replaces_hotfix:
+        return recorded
+    is_new_promotion = stored is None or sequence != stored.applied_promotion_sequence
+    if recorded is None or is_new_promotion or replaces_hotfix:
         return tuple(sorted(outdated))
-    return tuple(sorted(set(known).intersection(outdated)))
+    return tuple(sorted(set(recorded).intersection(outdated)))
 
 
 def lagging_units(snapshot: StateSnapshot, record: EnvironmentRecord, results: Results) -> tuple[str, ...]:
@@ -47,7 +48,8 @@ def _is_lagging(snapshot: StateSnapshot, record: EnvironmentRecord, name: str) -
     observed = snapshot.observed.get(name)
     if desired is None or observed is None or observed.receipt is None:
         return True
-    if observed.receipt.execution_key != desired.execution_key or (desired.hold and desired.hold.pending):
+    has_held_change = desired.hold is not None and desired.hold.pending is not None
+    if observed.receipt.execution_key != desired.execution_key or has_held_change:
         return True
     # A hotfix leaves this list as it is, even if it deploys the unit.
     return name in (record.undeployed_units or ()) and desired.source_commit != record.source_commit
@@ -60,8 +62,8 @@ def deployment_problem(snapshot: StateSnapshot) -> DeploymentProblem | None:
         return None
     # Earlier releases did not record the undeployed units, so any unit's failure counts.
     units = record.ownership if record.undeployed_units is None else record.undeployed_units
-    has_failed = any(snapshot.observed[unit].condition for unit in units if unit in snapshot.observed)
-    if has_failed or stored_failures(snapshot):
+    has_failed_unit = any(snapshot.observed[unit].condition for unit in units if unit in snapshot.observed)
+    if has_failed_unit or stored_failures(snapshot):
         return DeploymentProblem.FAILED
     return DeploymentProblem.INCOMPLETE if record.undeployed_units else None
 

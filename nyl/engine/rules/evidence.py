@@ -29,13 +29,17 @@ class EvidenceCheckpoint(Struct, frozen=True):
     def described(self) -> dict[str, Any]:
         """Return the fields shown in reports."""
         observed = self.checkpoint.observed
-        receipt = observed.receipt
-        condition = observed.condition
-        success = receipt if condition is None else None
-        finished = success.finished_at if success else condition.since if condition else None
+        key = None
+        finished = None
+        if observed.condition is not None:
+            key = observed.condition.execution_key
+            finished = observed.condition.since
+        elif observed.receipt is not None:
+            key = observed.receipt.execution_key
+            finished = observed.receipt.finished_at
         return {
             "run": self.run,
-            "executionKey": success.execution_key if success else condition.execution_key if condition else None,
+            "executionKey": key,
             "uid": observed.unit.uid,
             "result": _result(self.checkpoint),
             "finishedAt": finished.iso() if finished else None,

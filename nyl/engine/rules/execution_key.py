@@ -9,10 +9,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-from nyl.core import structs
+from nyl.core import pointers, structs
 from nyl.core.canonical import canonical_json, digest
 from nyl.core.masking import combined_masker
-from nyl.core.pointers import field_path, get, join, replace
 from nyl.core.sentences import phrased
 from nyl.core.text import enumerated
 from nyl.engine.model.references import substitute
@@ -39,9 +38,27 @@ _NEUTRAL_UNLESS_REDEFINED = ("attestations", "forwardOnly")
 _RELEASES_WITHOUT_FOLLOWED_RUNS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 
 
-def defines_field(driver: Driver | None, name: str) -> bool:
-    """Return whether a kind has its own field of this name, which replaces the common one."""
-    return driver is not None and name in driver.schema().get("properties", ())
+def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: InputRecord) -> str:
+    """Hash the kind, behavior version, resolved spec, input files, fingerprint and environment variable names.
+
+    Commit IDs, provenance, and nyl and tool versions are excluded. The keys of `rerun` dependencies are included
+    without their names, so that renaming a dependency does not change the key.
+    """
+    dependencies = sorted(dependency_keys(resolved_spec).values())
+    return digest(
+        {
+            "apiVersion": driver.api_version,
+            "kind": driver.kind,
+            "behaviorVersion": driver.behavior_version,
+            "spec": keyed_spec(driver, resolved_spec, inputs.sources),
+            "files": [
+                [file.source, file.path, file.digest, file.executable] for file in inputs.files if not file.unused
+            ],
+            "fingerprint": inputs.fingerprint,
+            "variables": list(inputs.variables),
+            **({"dependencies": dependencies} if dependencies else {}),
+        }
+    )
 
 
 def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) -> dict[str, Any]:
@@ -57,9 +74,14 @@ def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) 
         kept |= {"env": env} if env else {}
     for pointer in sources:
         with suppress(KeyError):  # a neutral source field was already removed
-            field = get(kept, pointer)
-            kept = replace(kept, pointer, {name: value for name, value in field.items() if name != "commit"})
+            source = pointers.get(kept, pointer)
+            kept = pointers.replace(kept, pointer, {name: value for name, value in source.items() if name != "commit"})
     return kept
+
+
+def defines_field(driver: Driver | None, name: str) -> bool:
+    """Return whether a kind has its own field of this name, which replaces the common one."""
+    return driver is not None and name in driver.schema().get("properties", ())
 
 
 def with_dependency_keys(spec: Mapping[str, Any], key_of: Callable[[UnitAddress], str]) -> Mapping[str, Any]:
@@ -82,12 +104,23 @@ def rerun_dependencies(spec: Mapping[str, Any]) -> list[UnitAddress]:
     return [_address(entry) for entry in spec.get("dependsOn", ()) if _reruns(entry)]
 
 
-def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the run that wrote a receipt, unless an earlier release did.
+def without_reruns(resolved_spec: Mapping[str, Any], keys: Collection[str]) -> Mapping[str, Any]:
+    """Return a spec that only waits for the dependencies with these execution keys."""
+    entries = list[Any]()
+    for entry in resolved_spec.get("dependsOn", ()):
+        if _reruns(entry) and entry["executionKey"] in keys:
+            entries.append({name: value for name, value in entry.items() if name not in ("rerun", "executionKey")})
+        else:
+            entries.append(entry)
+    return {**resolved_spec, "dependsOn": entries}
 
-    Consumers have no record of those executions. Counting them as new would make an upgrade rerun the consumers.
-    """
-    return receipt.run if receipt and receipt.dependency_runs is not None else None
+
+def _reruns(entry: object) -> bool:
+    return isinstance(entry, dict) and bool(entry.get("rerun"))
+
+
+def _address(entry: Mapping[str, Any]) -> UnitAddress:
+    return UnitAddress(entry["unit"], entry.get("environment"))
 
 
 def with_dependency_runs(
@@ -102,9 +135,12 @@ def with_dependency_runs(
     return structs.replace(inputs, dependency_runs=runs) if runs else inputs
 
 
-def outputs_run(receipt: Receipt) -> str:
-    """Return the run that may last have changed one of a producer's outputs or replaced one of its resources."""
-    return receipt.outputs_run or receipt.run
+def followed_run(receipt: Receipt | None) -> str | None:
+    """Return the run that wrote a receipt, unless an earlier release did.
+
+    Consumers have no record of those executions. Counting them as new would make an upgrade rerun the consumers.
+    """
+    return receipt.run if receipt and receipt.dependency_runs is not None else None
 
 
 def with_followed_runs(
@@ -117,24 +153,42 @@ def with_followed_runs(
     """
     runs = {}
     for address, producer in producers.items():
-        if receipt is not None and receipt.execution_key == key:
-            recorded = (receipt.dependency_runs or {}).get(str(address))
-            if recorded is None and not _missed(receipt, producer):
-                continue
+        name = str(address)
+        if receipt is None or receipt.execution_key != key:
+            runs[name] = outputs_run(producer)
+            continue
+        recorded = (receipt.dependency_runs or {}).get(name)
+        if recorded is None:
+            if _missed_change(receipt, producer):
+                runs[name] = outputs_run(producer)
+        elif recorded == producer.run:
             # nyl 0.5.0 records the producer's latest run, after which the reader cannot have missed a change.
-            if recorded == producer.run:
-                runs[str(address)] = producer.run
-                continue
-        runs[str(address)] = outputs_run(producer)
+            runs[name] = producer.run
+        else:
+            runs[name] = outputs_run(producer)
     return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
 
 
-def _missed(reader: Receipt, producer: Receipt) -> bool:
+def outputs_run(receipt: Receipt) -> str:
+    """Return the run that may last have changed one of a producer's outputs or replaced one of its resources."""
+    return receipt.outputs_run or receipt.run
+
+
+def _missed_change(reader: Receipt, producer: Receipt) -> bool:
     # Such an execution may have changed no output, and an upgrade must not repeat a result that was right.
     if producer.nyl_version in _RELEASES_WITHOUT_FOLLOWED_RUNS:
         return False
     changed_at = producer.outputs_changed_at or producer.finished_at
     return changed_at.ns > reader.started_at.ns
+
+
+def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
+    """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
+    recorded = (receipt.dependency_runs or {}) if receipt else {}
+    # A dependency may have been renamed, so a new name alone does not count. One run can execute several of them.
+    new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
+    names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
+    return f"{enumerated(names)} ran again" if names else ""
 
 
 def as_last_executed(
@@ -154,67 +208,13 @@ def as_last_executed(
     executed = last_success(recorded, observed) if recorded and derived else None
     if executed is None or receipt is None:
         return resolved_spec
-    followed = set(dependency_keys(executed.resolved_spec).values())
-    keys = {
-        producer.execution_key
-        for producer in derived
-        if producer.execution_key not in followed and producer.finished_at.ns <= receipt.started_at.ns
-    }
-    if not keys:
+    known_keys = set(dependency_keys(executed.resolved_spec).values())
+    ran_before = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
+    added_keys = {producer.execution_key for producer in ran_before} - known_keys
+    if not added_keys:
         return resolved_spec
-    earlier = without_reruns(resolved_spec, keys)
+    earlier = without_reruns(resolved_spec, added_keys)
     return earlier if execution_key(driver, earlier, inputs) == receipt.execution_key else resolved_spec
-
-
-def without_reruns(resolved_spec: Mapping[str, Any], keys: Collection[str]) -> Mapping[str, Any]:
-    """Return a spec that only waits for the dependencies with these execution keys."""
-    entries = [
-        {name: value for name, value in entry.items() if name not in ("rerun", "executionKey")}
-        if _reruns(entry) and entry["executionKey"] in keys
-        else entry
-        for entry in resolved_spec.get("dependsOn", ())
-    ]
-    return {**resolved_spec, "dependsOn": entries}
-
-
-def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
-    """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
-    recorded = (receipt.dependency_runs or {}) if receipt else {}
-    # A dependency may have been renamed, so a new name alone does not count. One run can execute several of them.
-    new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
-    names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
-    return f"{enumerated(names)} ran again" if names else ""
-
-
-def _reruns(entry: object) -> bool:
-    return isinstance(entry, dict) and bool(entry.get("rerun"))
-
-
-def _address(entry: Mapping[str, Any]) -> UnitAddress:
-    return UnitAddress(entry["unit"], entry.get("environment"))
-
-
-def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: InputRecord) -> str:
-    """Hash the kind, behavior version, resolved spec, input files, fingerprint and environment variable names.
-
-    Commit IDs, provenance, and nyl and tool versions are excluded. The keys of `rerun` dependencies are included
-    without their names, so that renaming a dependency does not change the key.
-    """
-    dependencies = sorted(dependency_keys(resolved_spec).values())
-    return digest(
-        {
-            "apiVersion": driver.api_version,
-            "kind": driver.kind,
-            "behaviorVersion": driver.behavior_version,
-            "spec": keyed_spec(driver, resolved_spec, inputs.sources),
-            "files": [
-                [file.source, file.path, file.digest, file.executable] for file in inputs.files if not file.unused
-            ],
-            "fingerprint": inputs.fingerprint,
-            "variables": list(inputs.variables),
-            **({"dependencies": dependencies} if dependencies else {}),
-        }
-    )
 
 
 def differs_only_in_unused_files(
@@ -256,7 +256,7 @@ def changed_inputs(
         return None
     if receipt.execution_key != recorded.execution_key:
         return None
-    other = list(_variables(recorded.inputs, inputs))
+    other = list(_variable_differences(recorded.inputs, inputs))
     if promoted is not None:
         old = substitute(recorded.spec, dict(_values_at(recorded.resolved_spec, promoted)))
         new = substitute(spec, promoted)
@@ -267,37 +267,37 @@ def changed_inputs(
             # A driver that completes its spec by rendering supplies the fingerprint itself.
             subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
             other.insert(0, f"{subject} changed")
-        other += _dependencies(dependency_keys(old), dependency_keys(new))
+        other += _dependency_differences(dependency_keys(old), dependency_keys(new))
         if not other and (reason := rerun_reason(inputs, receipt)):
             other.append(reason)
     if receipt.behavior_version != driver.behavior_version:
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
     before = keyed_spec(driver, old, recorded.inputs.sources)
     after = keyed_spec(driver, new, inputs.sources)
-    fields = tuple(_differences(before, after, ""))
+    fields = tuple(_field_differences(before, after, ""))
     values = tuple(
-        ValueChange(field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))
+        ValueChange(pointers.field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))
         for pointer in (field[1:] for field in fields)
     )
-    return Explanation(fields, tuple(_files(recorded.inputs, inputs)), tuple(other), values)
+    return Explanation(fields, tuple(_file_differences(recorded.inputs, inputs)), tuple(other), values)
 
 
-def _variables(before: InputRecord, after: InputRecord) -> Iterator[str]:
+def _variable_differences(before: InputRecord, after: InputRecord) -> Iterator[str]:
     if before.variables != after.variables:
-        yield f"the unit's environment variables changed from {_names(before)} to {_names(after)}"
+        yield f"the unit's environment variables changed from {_variable_names(before)} to {_variable_names(after)}"
 
 
-def _names(inputs: InputRecord) -> str:
+def _variable_names(inputs: InputRecord) -> str:
     return ", ".join(inputs.variables) or "none"
 
 
-def _values_at(spec: Mapping[str, Any], pointers: Iterable[str]) -> Iterator[tuple[str, Any]]:
-    for pointer in pointers:
+def _values_at(spec: Mapping[str, Any], wanted: Iterable[str]) -> Iterator[tuple[str, Any]]:
+    for pointer in wanted:
         with suppress(KeyError):
-            yield pointer, get(spec, pointer)
+            yield pointer, pointers.get(spec, pointer)
 
 
-def _dependencies(before: Mapping[UnitAddress, str], after: Mapping[UnitAddress, str]) -> Iterator[str]:
+def _dependency_differences(before: Mapping[UnitAddress, str], after: Mapping[UnitAddress, str]) -> Iterator[str]:
     if sorted(before.values()) == sorted(after.values()):
         return
     for address in sorted({*before, *after}, key=str):
@@ -309,7 +309,7 @@ def _dependencies(before: Mapping[UnitAddress, str], after: Mapping[UnitAddress,
             )
 
 
-def _differences(before: object, after: object, pointer: str) -> Iterator[str]:
+def _field_differences(before: object, after: object, pointer: str) -> Iterator[str]:
     pairs = _children(before, after)
     if pairs is None:
         if canonical_json(before) != canonical_json(after):  # as in execution keys, 1 equals 1.0 but not true
@@ -317,13 +317,13 @@ def _differences(before: object, after: object, pointer: str) -> Iterator[str]:
         return
     old, new = pairs
     for key in sorted({*old, *new}):
-        child = join(pointer, key)
+        child = pointers.join(pointer, key)
         if key not in old:
             yield f"+{child}"
         elif key not in new:
             yield f"-{child}"
         else:
-            yield from _differences(old[key], new[key], child)
+            yield from _field_differences(old[key], new[key], child)
 
 
 def _children(before: object, after: object) -> tuple[Mapping[str, object], Mapping[str, object]] | None:
@@ -341,13 +341,13 @@ def _by_index(items: list[object]) -> dict[str, object]:
 def _value_text(spec: Mapping[str, Any], pointer: str) -> str | None:
     """Format a spec value. Specs are stored in Git and only refer to secrets, so masking is a precaution."""
     try:
-        text = combined_masker().mask(json.dumps(get(spec, pointer), ensure_ascii=False))
+        text = combined_masker().mask(json.dumps(pointers.get(spec, pointer), ensure_ascii=False))
     except KeyError:
         return None
     return text if len(text) <= _MAX_VALUE_LENGTH else f"{text[:_MAX_VALUE_LENGTH]}…"
 
 
-def _files(before: InputRecord, after: InputRecord) -> Iterator[str]:
+def _file_differences(before: InputRecord, after: InputRecord) -> Iterator[str]:
     old = {(file.source, file.path): file for file in before.files if not file.unused}
     new = {(file.source, file.path): file for file in after.files}
     for key in sorted({*old, *new}):

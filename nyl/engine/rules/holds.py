@@ -34,9 +34,9 @@ from nyl.state.model.snapshot import StateSnapshot
 
 _MAX_COMMAND_LENGTH = 200
 """Applies to messages only; the state stores the full command."""
-_REVIEWED = ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True)
+_APPROVAL_WITH_DIGEST = ApprovalPolicy(ApprovalBinding.PLAN, require_digest=True)
 
-_UNDECLARED = ("unknown", "Unknown")
+_PLACEHOLDER_KIND = ("unknown", "Unknown")
 
 
 class DeclaredKinds(Struct, frozen=True):
@@ -48,7 +48,7 @@ class DeclaredKinds(Struct, frozen=True):
 
     def kind_of(self, unit: str) -> tuple[str, str]:
         """Return a unit's apiVersion and kind, or placeholders if it is not declared."""
-        return self.kinds.get(unit, _UNDECLARED)
+        return self.kinds.get(unit, _PLACEHOLDER_KIND)
 
 
 class HeldDeclaration(Struct, frozen=True):
@@ -74,9 +74,9 @@ def ensure_held(
     environment: str, unit: str, recorded: DesiredUnit | None, hold: Hold, declared: DeclaredKinds
 ) -> DesiredUnit:
     """Return a held document for a recorded or unrecorded unit."""
-    return (
-        apply_hold(recorded, hold) if recorded is not None else hold_unrecorded_unit(environment, unit, hold, declared)
-    )
+    if recorded is None:
+        return hold_unrecorded_unit(environment, unit, hold, declared)
+    return apply_hold(recorded, hold)
 
 
 def hold_unrecorded_unit(environment: str, unit: str, hold: Hold, declared: DeclaredKinds) -> DesiredUnit:
@@ -122,7 +122,10 @@ def with_pending(document: DesiredUnit, wanted: HeldDeclaration) -> DesiredUnit:
     hold = document.hold
     if document.lifecycle is not LifecycleState.HELD or hold is None:
         return document
-    pending = _change(document, wanted, hold.pending) if document.unit.uid else _creation(wanted, hold.pending)
+    if document.unit.uid:
+        pending = _pending_change(document, wanted, hold.pending)
+    else:
+        pending = _pending_creation(wanted, hold.pending)
     return document if pending == hold.pending else replace(document, hold=replace(hold, pending=pending))
 
 
@@ -153,7 +156,7 @@ def same_configuration(prepared: DesiredUnit, now: DesiredUnit) -> bool:
 
 def effective_policy(declared: ApprovalPolicy | None, observed: ObservedUnit | None) -> ApprovalPolicy | None:
     """Return the declared approval policy or, after a repair, one that requires a digest."""
-    return _REVIEWED if repair_of(observed) is not None else declared
+    return _APPROVAL_WITH_DIGEST if repair_of(observed) is not None else declared
 
 
 def repair_of(observed: ObservedUnit | None) -> Repair | None:
@@ -184,7 +187,8 @@ def repair_approval_reason(repair: Repair | None) -> str:
 def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
     """Return a repair's arguments for Git. An import's ID is omitted, because that of a `random_id` is its secret."""
     words = [argument for argument in arguments if not argument.startswith("-")]
-    if kind in TERRAFORM_KINDS and words[:1] == ["import"] and words[1:]:
+    is_import = len(words) > 1 and words[0] == "import"
+    if kind in TERRAFORM_KINDS and is_import:
         return (*arguments[:-1], "<id>")
     return arguments
 
@@ -249,26 +253,28 @@ def without_repair(observed: ObservedUnit, earlier: Repair | None) -> ObservedUn
 def _after_hold(document: DesiredUnit) -> LifecycleState:
     if document.deletion is not None:
         return LifecycleState.DELETING
-    before = document.hold.before if document.hold else LifecycleState.ACTIVE
-    return before if before is LifecycleState.RETAINED else LifecycleState.ACTIVE
+    return LifecycleState.RETAINED if _was_tombstone(document) else LifecycleState.ACTIVE
 
 
-def _change(document: DesiredUnit, wanted: HeldDeclaration, recorded: PendingChange | None) -> PendingChange | None:
-    deletion = None
-    key = wanted.key
+def _was_tombstone(document: DesiredUnit) -> bool:
+    return document.hold is not None and document.hold.before is LifecycleState.RETAINED
+
+
+def _pending_change(
+    document: DesiredUnit, wanted: HeldDeclaration, recorded: PendingChange | None
+) -> PendingChange | None:
     if wanted.kind is None:
-        if document.deletion is not None or (document.hold and document.hold.before is LifecycleState.RETAINED):
+        has_already_left = document.deletion is not None or _was_tombstone(document)
+        if has_already_left:
             return None
-        deletion = DeletionReason.OMISSION
-        key = None
-    elif wanted.kind != (document.unit.api_version, document.unit.kind):
-        deletion = DeletionReason.KIND_CHANGE
-        key = None
-    elif key is None:
+        return _earliest(recorded, PendingChange(wanted.source_commit, deletion=DeletionReason.OMISSION))
+    if wanted.kind != (document.unit.api_version, document.unit.kind):
+        return _earliest(recorded, PendingChange(wanted.source_commit, deletion=DeletionReason.KIND_CHANGE))
+    if wanted.key is None:
         return recorded if recorded and recorded.deletion is None else None
-    elif key == document.execution_key:
+    if wanted.key == document.execution_key:
         return None
-    return _earliest(recorded, PendingChange(wanted.source_commit, key, deletion))
+    return _earliest(recorded, PendingChange(wanted.source_commit, wanted.key))
 
 
 def _earliest(recorded: PendingChange | None, found: PendingChange) -> PendingChange:
@@ -277,7 +283,7 @@ def _earliest(recorded: PendingChange | None, found: PendingChange) -> PendingCh
     return recorded if recorded and same else found
 
 
-def _creation(wanted: HeldDeclaration, recorded: PendingChange | None) -> PendingChange | None:
+def _pending_creation(wanted: HeldDeclaration, recorded: PendingChange | None) -> PendingChange | None:
     if wanted.kind is None:
         return None
     return recorded if wanted.key is None else _earliest(recorded, PendingChange(wanted.source_commit, wanted.key))

@@ -283,29 +283,31 @@ def find_renames(
 
     `dead` contains the unimported runs, with their units under the stored names.
     """
-    desired = dict(state.desired)
-    observed = dict[str, ObservedUnit | None](state.observed)
-    for name, (entry, *_) in inherited_entries(dead, ()).items():
-        if entry.document is not None:
-            desired[name] = entry.document
-            observed[name] = entry.checkpoint.observed if entry.checkpoint else None
+    desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
     if not leaving:
         return {}
-    names = {doc.unit.uid: name for name, doc in desired.items()}
-    # A rename that a dead run started is completed even if `movedFrom` has been removed since.
-    started = {name: names.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
-    new = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
-    moves = [(old, name) for name, unit in units.items() for old in _named(unit, leaving, started.get(name))]
-    unmatched = [units[name] for name in sorted(new - {name for _, name in moves})]
-    deployed = state.environment_record.ownership if state.environment_record else ()
-    for old in sorted(leaving.keys() - dict(moves).keys()):
-        moves += [(old, unit.name) for unit in _same_units(leaving[old], unmatched, deployed, history)]
+    free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
+
+    started_from = _names_before_dead_runs(state, dead, desired)
+    moves = list[tuple[str, str]]()
+    for name, unit in units.items():
+        moves += [(old, name) for old in _declared_old_names(unit, leaving, started_from.get(name))]
+
+    unmatched_new = [units[name] for name in sorted(free_names - {new for _, new in moves})]
+    unmatched_old = sorted(leaving.keys() - {old for old, _ in moves})
+    last_ownership_set = state.environment_record.ownership if state.environment_record else ()
+    for old in unmatched_old:
+        matches = _units_sharing_a_name(leaving[old], unmatched_new, last_ownership_set, history)
+        moves += [(old, unit.name) for unit in matches]
+
     problems = Problems()
     for old, name in moves:
-        conflict = _ambiguity(old, name, moves, state.environment)
-        if conflict := conflict or _conflict(units[name], desired[old], occupied=name not in new):
-            problems.add(move_error(units[name], old, *conflict).about(environment=state.environment))
+        problem = _ambiguity(old, name, moves, state.environment)
+        if problem is None:
+            problem = _conflict(units[name], desired[old], occupied=name not in free_names)
+        if problem is not None:
+            problems.add(move_error(units[name], old, *problem).about(environment=state.environment))
     problems.raise_any()
     return dict(moves)
 
@@ -344,7 +346,10 @@ def written_documents(
     desired |= {name: doc for name, doc in latest.items() if before.desired.get(name) != doc}
     observed: dict[str, ObservedUnit | None] = {name: None for name in dropped if name in before.observed}
     results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
-    observed |= {name: doc for name, doc in results.items() if before.observed.get(name, ObservedUnit(doc.unit)) != doc}
+    for name, result in results.items():
+        empty = ObservedUnit(result.unit)
+        if before.observed.get(name, empty) != result:
+            observed[name] = result
     return desired, observed
 
 
@@ -391,32 +396,46 @@ def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     snapshot = ledger.snapshot
     after = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
     return Consumption(
-        frozenset(snapshot.runs) - {run},
-        runs_needed(ledger.takeover.runs, after),
-        frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, after),
+        runs=frozenset(snapshot.runs) - {run},
+        retired=runs_needed(ledger.takeover.runs, after),
+        evidence=frozenset(snapshot.evidence) - runs_needed(snapshot.evidence, after),
     )
 
 
-def _named(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], started: str | None) -> list[str]:
+def _documents_with_dead_runs(
+    state: StateSnapshot, dead: Mapping[str, RunRef]
+) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
+    desired = dict(state.desired)
+    observed = dict[str, ObservedUnit | None](state.observed)
+    for name, (newest, *_) in inherited_entries(dead, breaks=()).items():
+        if newest.document is not None:
+            desired[name] = newest.document
+            observed[name] = newest.checkpoint.observed if newest.checkpoint else None
+    return desired, observed
+
+
+def _names_before_dead_runs(
+    state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
+) -> dict[str, str | None]:
+    name_by_uid = {doc.unit.uid: name for name, doc in desired.items()}
+    return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
+
+
+def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], started_from: str | None) -> list[str]:
     """Return the leaving units that a unit's `movedFrom` lists, preferring those with an incarnation."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
-    if not listed and started is not None and started in leaving:
-        return [started]
-    return [old for old in listed if leaving[old].unit.uid] or listed[-1:]
+    # A rename that a dead run started is completed even if `movedFrom` has been removed since.
+    if not listed and started_from is not None and started_from in leaving:
+        return [started_from]
+    with_incarnation = [old for old in listed if leaving[old].unit.uid]
+    return with_incarnation or listed[-1:]
 
 
-def _same_units(
-    document: DesiredUnit, new: Iterable[RenderedUnit], deployed: Collection[str], history: NamesInHistory | None
+def _units_sharing_a_name(
+    document: DesiredUnit, new: Iterable[RenderedUnit], ownership_set: Collection[str], history: NamesInHistory | None
 ) -> list[RenderedUnit]:
     """Return the new units that share a former name with a leaving one, as after a revert or a skipped rename."""
-    kind = (document.unit.api_version, document.unit.kind)
-    # A name that the environment already had next to the leaving unit was reused for something else.
-    candidates = [
-        unit
-        for unit in new
-        if (unit.api_version, unit.kind) == kind
-        and (unit.name not in deployed or unit.former_names or unit.name in moved_from(document.spec))
-    ]
+    candidates = [unit for unit in new if _may_be_renamed_to(document, unit, ownership_set)]
     if not candidates or document.unit.uid is None:
         return []
 
@@ -428,6 +447,15 @@ def _same_units(
     if found or history is None or is_retained_for_good:
         return found
     return having(history(document) or ())
+
+
+def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, ownership_set: Collection[str]) -> bool:
+    if (unit.api_version, unit.kind) != (document.unit.api_version, document.unit.kind):
+        return False
+    if unit.name not in ownership_set:
+        return True
+    # A name that the environment already had next to the leaving unit was reused for something else.
+    return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 
 def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment: str) -> tuple[str, str] | None:

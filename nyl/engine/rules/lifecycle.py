@@ -28,7 +28,7 @@ from nyl.units.outcomes import FailureCategory
 Kind = tuple[str, str]
 """apiVersion and kind."""
 
-_RETURNABLE = (DeletionReason.OMISSION, DeletionReason.KIND_CHANGE)
+_CAUSED_BY_SOURCE = (DeletionReason.OMISSION, DeletionReason.KIND_CHANGE)
 
 
 class LifecycleChange(Enum):
@@ -67,22 +67,54 @@ def decide_lifecycle(document: DesiredUnit, owned: Kind | None, effect: LeavingE
 
     `owned` is its declared kind, or None outside the ownership set. `effect` applies if the unit leaves.
     """
-    same = owned == (document.unit.api_version, document.unit.kind)
+    is_declared = owned is not None
+    is_same_kind = owned == (document.unit.api_version, document.unit.kind)
     match document.lifecycle:
         case LifecycleState.ACTIVE:
-            return _settle_active(document, owned, effect, same=same)
+            return _decide_active(document, effect, is_declared=is_declared, is_same_kind=is_same_kind)
         case LifecycleState.DELETING:
-            return _settle_deleting(document, same=same)
+            return _decide_deleting(document, is_same_kind=is_same_kind)
         case LifecycleState.RETAINED:
-            return _settle_retained(document, owned, same=same)
+            return _decide_retained(document, is_declared=is_declared, is_same_kind=is_same_kind)
         case LifecycleState.HELD:
             return LifecycleTransition(LifecycleChange.KEPT, document)
 
 
+def _decide_active(
+    document: DesiredUnit, effect: LeavingEffect, *, is_declared: bool, is_same_kind: bool
+) -> LifecycleTransition:
+    has_incarnation = document.unit.uid is not None
+    if is_same_kind or (is_declared and not has_incarnation):
+        return LifecycleTransition(LifecycleChange.KEPT, document)
+    if not has_incarnation:
+        return LifecycleTransition(LifecycleChange.DROPPED, None)
+    reason = DeletionReason.KIND_CHANGE if is_declared else DeletionReason.OMISSION
+    change = LifecycleChange.KIND_CHANGED if is_declared else LifecycleChange.LEFT
+    return LifecycleTransition(change, mark_deleting(document, reason, effect))
+
+
+def _decide_deleting(document: DesiredUnit, *, is_same_kind: bool) -> LifecycleTransition:
+    deletion = document.deletion
+    source_can_cancel = deletion is None or deletion.reason in _CAUSED_BY_SOURCE
+    if is_same_kind and source_can_cancel and not is_permitted(document):
+        return LifecycleTransition(LifecycleChange.RETURNED, mark_active(document))
+    return LifecycleTransition(LifecycleChange.KEPT, document)
+
+
+def _decide_retained(document: DesiredUnit, *, is_declared: bool, is_same_kind: bool) -> LifecycleTransition:
+    if is_same_kind:
+        return LifecycleTransition(LifecycleChange.ADOPTED, mark_active(document))
+    if is_declared:
+        return LifecycleTransition(LifecycleChange.RELEASED, None)
+    return LifecycleTransition(LifecycleChange.KEPT, document)
+
+
 def is_tombstone(document: DesiredUnit) -> bool:
     """Return whether an incarnation is kept outside the ownership set, held or not."""
-    held = document.hold is not None and document.hold.before is LifecycleState.RETAINED
-    return document.lifecycle is LifecycleState.RETAINED or (held and document.deletion is None)
+    if document.lifecycle is LifecycleState.RETAINED:
+        return True
+    was_retained_before_hold = document.hold is not None and document.hold.before is LifecycleState.RETAINED
+    return was_retained_before_hold and document.deletion is None
 
 
 def is_in_progress(document: DesiredUnit) -> bool:
@@ -94,12 +126,11 @@ def is_partly_removed(document: DesiredUnit, observed: ObservedUnit | None) -> b
     """Return whether a teardown failed or waits after its first effect. An uncertain one may have only planned."""
     if observed is None or not is_in_progress(document):
         return False
+    is_waiting = observed.teardown is not None
     condition = observed.condition
-    has_failed = condition is not None and (condition.work, condition.category) == (
-        Work.TEARDOWN,
-        FailureCategory.EXECUTION,
-    )
-    return has_failed or observed.teardown is not None
+    if condition is None or condition.work != Work.TEARDOWN:
+        return is_waiting
+    return is_waiting or condition.category == FailureCategory.EXECUTION
 
 
 def is_permitted(document: DesiredUnit) -> bool:
@@ -139,12 +170,11 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     """Return a document as it was before its teardown was requested or started. A hold is kept."""
     deletion = document.deletion
     assert deletion is not None
-    if deletion.reason in _RETURNABLE:
+    is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
+    if deletion.reason in _CAUSED_BY_SOURCE:
         pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False)
         restored = replace(document, lifecycle=LifecycleState.DELETING, deletion=pending, hold=None)
-    elif deletion.reason is DeletionReason.REPLACE or (
-        deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
-    ):
+    elif deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared:
         restored = mark_active(document)
     else:
         restored = mark_retained(mark_active(document), document.spared_since)
@@ -176,18 +206,6 @@ def after_removal(document: DesiredUnit | None) -> DesiredUnit | None:
     return held_without_incarnation(document, Hold(requested.by, requested.at, requested.reason))
 
 
-def _settle_active(
-    document: DesiredUnit, owned: Kind | None, effect: LeavingEffect, *, same: bool
-) -> LifecycleTransition:
-    if same or (owned is not None and document.unit.uid is None):
-        return LifecycleTransition(LifecycleChange.KEPT, document)
-    if document.unit.uid is None:
-        return LifecycleTransition(LifecycleChange.DROPPED, None)
-    reason = DeletionReason.OMISSION if owned is None else DeletionReason.KIND_CHANGE
-    change = LifecycleChange.LEFT if owned is None else LifecycleChange.KIND_CHANGED
-    return LifecycleTransition(change, mark_deleting(document, reason, effect))
-
-
 def mark_deleting(document: DesiredUnit, reason: DeletionReason, effect: LeavingEffect) -> DesiredUnit:
     """Mark a document for deletion."""
     intent = DeletionIntent.TEARDOWN if effect is LeavingEffect.TEARDOWN else DeletionIntent.RETAIN
@@ -198,19 +216,3 @@ def mark_deleting(document: DesiredUnit, reason: DeletionReason, effect: Leaving
 def mark_active(document: DesiredUnit) -> DesiredUnit:
     """Mark a document as active."""
     return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None, twin=None, spared_since=None)
-
-
-def _settle_deleting(document: DesiredUnit, *, same: bool) -> LifecycleTransition:
-    deletion = document.deletion
-    returnable = deletion is None or deletion.reason in _RETURNABLE
-    if same and returnable and not is_permitted(document):
-        return LifecycleTransition(LifecycleChange.RETURNED, mark_active(document))
-    return LifecycleTransition(LifecycleChange.KEPT, document)
-
-
-def _settle_retained(document: DesiredUnit, owned: Kind | None, *, same: bool) -> LifecycleTransition:
-    if same:
-        return LifecycleTransition(LifecycleChange.ADOPTED, mark_active(document))
-    if owned is not None:
-        return LifecycleTransition(LifecycleChange.RELEASED, None)
-    return LifecycleTransition(LifecycleChange.KEPT, document)

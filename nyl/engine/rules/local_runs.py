@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from nyl.core.structs import replace
 from nyl.engine.rules.holds import lift_hold
-from nyl.engine.rules.takeover import contradicts, has_later_receipt, inherited_entries, sort_runs
+from nyl.engine.rules.takeover import DeadRunEntry, contradicts, has_later_receipt, inherited_entries, sort_runs
 from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, Hold, ObservedUnit, Work
 from nyl.state.model.snapshot import LocalRun, RunRef, StateSnapshot, with_stored_names
@@ -31,7 +31,7 @@ def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
             approvals[unit] = observed.receipt.approval
     # Holds are sent separately, because the remote or a later local operation may have lifted these.
     desired = {unit: lift_hold(document) for unit, document in desired.items()}
-    return RunRef("", replace(run.record, approvals=approvals), desired, checkpoints)
+    return RunRef(commit="", record=replace(run.record, approvals=approvals), desired=desired, checkpoints=checkpoints)
 
 
 def lasting_holds(run: LocalRun, latest: StateSnapshot) -> dict[str, Hold]:
@@ -45,11 +45,13 @@ def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed
 
     `changed` lists the units whose observed documents changed on the remote since the local work began.
     """
-    others = {run: ref for run, ref in remote.runs.items() if run not in runs}
-    contested = changed | inherited_entries(with_stored_names(others, remote), ()).keys()
+    remote_runs = {run: ref for run, ref in remote.runs.items() if run not in runs}
+    remote_entries = _newest_entries(with_stored_names(remote_runs, remote))
+    local_entries = _newest_entries(with_stored_names(runs, remote))
     conflicts = []
-    for unit, (entry, *_) in inherited_entries(with_stored_names(runs, remote), ()).items():
-        if unit in contested and contradicts(entry.checkpoint, remote.observed.get(unit)):
+    for unit, entry in local_entries.items():
+        has_remote_result = unit in changed or unit in remote_entries
+        if has_remote_result and contradicts(entry.checkpoint, remote.observed.get(unit)):
             conflicts.append(unit)
     return sorted(conflicts)
 
@@ -57,8 +59,8 @@ def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed
 def leaves_chosen_commit(runs: Mapping[str, RunRef]) -> bool:
     """Return whether a reconcile had --source but the last one did not, as when a fix follows a rollback."""
     records = (runs[run].record for run in sort_runs(runs))
-    are_chosen = [record.chosen_by is not None for record in records if record.operation == "reconcile"]
-    return any(are_chosen) and not are_chosen[-1]
+    had_source = [record.chosen_by is not None for record in records if record.operation == "reconcile"]
+    return any(had_source) and not had_source[-1]
 
 
 def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[str, list[str]]:
@@ -67,7 +69,7 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
     if leaves_chosen_commit(runs):
         return {}
     chosen: dict[str, list[str]] = {}
-    for unit, (newest, *_) in sorted(inherited_entries(runs, ()).items()):
+    for unit, newest in sorted(_newest_entries(runs).items()):
         if has_later_receipt(remote.observed.get(unit), newest.run):
             continue
         record = runs[newest.run].record
@@ -76,15 +78,19 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
     return chosen
 
 
+def _newest_entries(runs: Mapping[str, RunRef]) -> dict[str, DeadRunEntry]:
+    return {unit: entries[0] for unit, entries in inherited_entries(runs, breaks=()).items()}
+
+
 def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
     """Yield the last documents of the incarnations that were torn down, released or forgotten."""
-    known = {document.unit.uid for document in run.before.desired.values()}
-    remaining = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
+    earlier_uids = {document.unit.uid for document in run.before.desired.values()}
+    uid_after = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
     for unit, document in run.before.desired.items():
-        if document.unit.uid is None or document.unit.uid in remaining.values():
+        if document.unit.uid is None or document.unit.uid in uid_after.values():
             continue
         # A renamed unit may have replaced this record. The importer repeats that rename.
-        if unit not in remaining or remaining[unit] not in known:
+        if unit not in uid_after or uid_after[unit] not in earlier_uids:
             yield unit, document
 
 
