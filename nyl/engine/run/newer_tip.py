@@ -3,9 +3,9 @@
 For example, one commit removes the unit `cache` and the next one restores it. If the first commit's job starts late,
 it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before any unit starts, in one of two places:
 
-* `NewerTip._check_tip` stops the job if the tip undoes its work.
-* `NewerTip._check_history` stops it if any later commit did. Otherwise a change that was reverted and then attempted
-  in another way would be deployed in its first, rejected form.
+* `NewerTip._check_work_is_wanted` stops the job if the tip undoes its work.
+* `NewerTip._check_for_reverts` stops it if any later commit did. Otherwise a change that was reverted and then
+  attempted in another way would be deployed in its first, rejected form.
 
 Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides. The job also stops if the tip adds or
 tightens the `approval` of a unit that it may run.
@@ -54,7 +54,7 @@ from nyl.engine.run.own_inputs import OwnInputs, own_inputs, recorded_values
 from nyl.project.units import DeletionPolicy, RenderedUnit, UnitAddress
 from nyl.state.model.documents import DesiredUnit
 
-_RUNS = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
+_HAS_WORK = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
 
 def check_tip(
@@ -87,19 +87,18 @@ def check_tip(
 def _pending_executions(resolver: Resolver, only: frozenset[str] | None) -> list[str]:
     """Return the units that the run may execute."""
     statuses = {name: each.status for name, each in resolver.resolutions.items() if only is None or name in only}
-    if not any(status in _RUNS for status in statuses.values()):
+    if not any(status in _HAS_WORK for status in statuses.values()):
         return []
     # A blocked unit may run once a ready one has finished.
-    return [name for name, status in statuses.items() if status in (*_RUNS, DecisionStatus.BLOCKED)]
+    return [name for name, status in statuses.items() if status in (*_HAS_WORK, DecisionStatus.BLOCKED)]
 
 
 def _pending_deletions(lifecycle: LifecycleWork, ledger: Ledger, only: frozenset[str] | None) -> dict[str, DesiredUnit]:
     """Return the units that the run would tear down, retain or release because its source commit lacks them."""
-    leaving = lifecycle.outside(ledger)
     if only:
         return {}
     deletions = {}
-    for name, document in leaving.items():
+    for name, document in lifecycle.outside(ledger).items():
         # A held unit stays, and a teardown that was started or requested no longer depends on the source commit.
         if ledger.is_held(name) or is_permitted(document):
             continue
@@ -118,16 +117,16 @@ class NewerTip:
         self._own = own
         self._ledger = ledger
         self._slots = slots
-        self._name = own.prepared.name
+        self._environment = own.prepared.name
         self._source = own.prepared.source.commit
-        self._versions = UnitVersions(invocation.workspace, self._name)
+        self._versions = UnitVersions(invocation.workspace, self._environment)
         self._error: NylError | None = None
         """Why the tip is invalid."""
         # Preparing a commit or running a fingerprint is slow, so each is done at most once.
-        self._inputs_at = cache(self._load)
-        self._valid_inputs_at = cache(self._load_if_valid)
-        self._digest_at = cache(self._fingerprint_digest)
-        self._differs = cache(self._compare_with_tip)
+        self._inputs_at = cache(self._uncached_inputs_at)
+        self._valid_inputs_at = cache(self._uncached_valid_inputs_at)
+        self._digest_at = cache(self._uncached_digest_at)
+        self._differs_at_tip = cache(self._uncached_differs_at_tip)
 
     def check(self, executions: list[str], deletions: Mapping[str, DesiredUnit], teardowns: list[DesiredUnit]) -> None:
         """Raise NYL-SOURCE-SUPERSEDED if the tip undoes any of this work, or a commit before it has reverted any.
@@ -135,11 +134,11 @@ class NewerTip:
         A tip that is invalid and reverts nothing only limits the run.
         """
         leaving = {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()}
-        self._check_tip(executions, leaving, teardowns)
+        self._check_work_is_wanted(executions, leaving, teardowns)
         # A unit that runs only for a producer, for drift or for a retry has no change that a commit could revert.
         changed = [name for name in executions if not self._own.is_deployed(name, self._ledger)]
         if changed or leaving or self._ledger.renames:
-            self._check_history(changed, leaving)
+            self._check_for_reverts(changed, leaving)
         self._check_approvals(executions)
 
     @property
@@ -147,11 +146,12 @@ class NewerTip:
         """A warning if the tip is invalid."""
         if self._error is None:
             return ()
+        environment = self._environment
         message = (
             f"Source commit {self._source} is behind {self.commit}, which is invalid, so this run removes no unit from "
-            f"{self._name} and applies no plan that deletes or replaces resources: {self._error.diagnostic.message}"
+            f"{environment} and applies no plan that deletes or replaces resources: {self._error.diagnostic.message}"
         )
-        return (tip_warning(self._name, message),)
+        return (tip_warning(environment, message),)
 
     @property
     def deletion_refusal(self) -> str:
@@ -166,40 +166,44 @@ class NewerTip:
         if self._error is not None:
             return self.deletion_refusal
         # The tip may keep a resource that this commit would delete or replace, and its data would be lost.
-        if self._differs(UnitAddress(unit, self._name)):
+        if self._differs_at_tip(UnitAddress(unit, self._environment)):
             return self._waits(f"differs from {self._source} in this unit or its producers")
         return ""
 
     def _waits(self, because: str) -> str:
         return f"it waits for the run of the newer commit {self.commit}, which {because}"
 
-    def _check_tip(self, executions: list[str], leaving: Mapping[str, Kind], teardowns: list[DesiredUnit]) -> None:
+    def _check_work_is_wanted(
+        self, executions: list[str], leaving: Mapping[str, Kind], teardowns: list[DesiredUnit]
+    ) -> None:
         """Stop the job if the tip undoes its work. If the tip is invalid, record the error instead."""
         try:
-            tip = self._inputs_at(self._name, self.commit)
+            tip = self._inputs_at(self._environment, self.commit)
             declared = self._declarations(tip, teardowns)
         except NylError as error:
             # A typo in a newer commit must not stop this one from being deployed.
             self._error = error
             return
-        work = PendingWork({name: self._execution(name, tip) for name in executions}, leaving, self._ledger.renames)
+        comparisons = {name: self._compare_with_receipt(name, tip) for name in executions}
+        work = PendingWork(comparisons, leaving, self._ledger.renames)
         if tip is None:
-            raise superseded_error(self._name, self._source, self.commit, [f"no longer declares {self._name}"])
+            undone = [f"no longer declares {self._environment}"]
+            raise superseded_error(self._environment, self._source, self.commit, undone)
         self._stop_if_undone(work, declared, self.commit)
 
-    def _check_history(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
+    def _check_for_reverts(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
         """Stop the job if a later commit reverts its work. Declarations are read even in an invalid project."""
         history = BranchHistory(self._invocation.workspace, self._source, self.commit, self._input_files(changed))
-        earlier = cache(partial(self._undeployed_commits, history))
+        undeployed_of = cache(partial(self._undeployed_commits, history))
         for index, commit in enumerate(history.later):
             declared = self._declarations_at(commit)
             between = history.later[:index]
-            executions = {}
+            comparisons = {}
             for name in changed:
-                execution = self._compare_at(commit, name, declared.kinds.get(name), earlier, between)
-                if execution is not None:
-                    executions[name] = execution
-            self._stop_if_undone(PendingWork(executions, leaving, self._ledger.renames), declared, commit)
+                comparison = self._compare_at(commit, name, declared.kinds.get(name), undeployed_of, between)
+                if comparison is not None:
+                    comparisons[name] = comparison
+            self._stop_if_undone(PendingWork(comparisons, leaving, self._ledger.renames), declared, commit)
 
     def _check_approvals(self, executions: list[str]) -> None:
         """Stop the job if the tip has a stricter `approval` for a unit. It counts even in an invalid project."""
@@ -210,12 +214,12 @@ class NewerTip:
             if newer is not None and is_stricter(newer.approval, approval):
                 changes.append(f"changes `spec.approval` of {name}")
         if changes:
-            raise superseded_error(self._name, self._source, self.commit, changes)
+            raise superseded_error(self._environment, self._source, self.commit, changes)
 
     def _stop_if_undone(self, work: PendingWork, declared: TipUnits, commit: str) -> None:
         undone = undone_work(work, declared)
         if undone:
-            raise superseded_error(self._name, self._source, commit, undone)
+            raise superseded_error(self._environment, self._source, commit, undone)
 
     def _declarations(self, tip: OwnInputs | None, teardowns: list[DesiredUnit]) -> TipUnits:
         """Return what the tip declares, and which of the units to be torn down it retains. Raises NylError."""
@@ -237,7 +241,7 @@ class NewerTip:
         former_names = {name for unit in units.values() for name in unit.former_names}
         return TipUnits(kinds, former_names - _former_names(self._own.prepared))
 
-    def _execution(self, name: str, later: OwnInputs | None) -> Execution:
+    def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
         """Compare a unit's receipt with the source commit and a later one. `later` is None if it cannot be prepared."""
         return Execution(
             self._own.prepared.kinds[name],
@@ -271,12 +275,17 @@ class NewerTip:
         return {path for version in versions for _, path in version.files}
 
     def _compare_at(
-        self, commit: str, name: str, later_kind: Kind | None, earlier: Callable[[str], list[str]], between: list[str]
+        self,
+        commit: str,
+        name: str,
+        later_kind: Kind | None,
+        undeployed_of: Callable[[str], list[str]],
+        between: list[str],
     ) -> Execution | None:
         """Compare a changed unit with its version at a later commit. Return None if that cannot be a revert.
 
-        `earlier` returns a unit's undeployed commits, which may need a fetch. `between` lists the commits after the
-        source commit and before `commit`.
+        `undeployed_of` returns a unit's undeployed commits, which may need a fetch. `between` lists the commits after
+        the source commit and before `commit`.
         """
         kind = self._own.prepared.kinds[name]
         if later_kind != kind:
@@ -290,17 +299,17 @@ class NewerTip:
         if later == source and not has_other_digest:
             return None
         # A fingerprint does not name its files, so a revert shows as the return of an earlier digest.
-        if has_other_digest and any(self._digest_at(each, name) == digest for each in earlier(name)):
+        if has_other_digest and any(self._digest_at(each, name) == digest for each in undeployed_of(name)):
             return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
-        earlier_versions = self._earlier_versions(name, earlier(name))
+        earlier_versions = self._earlier_versions(name, undeployed_of(name))
         # The receipt also covers a deployed version that is not among the earlier commits, such as a hotfix.
-        execution = self._execution(name, self._valid_inputs_at(commit))
-        if execution.reverted:
-            return execution
+        comparison = self._compare_with_receipt(name, self._valid_inputs_at(commit))
+        if comparison.reverted:
+            return comparison
         reverted = reverted_changes(earlier_versions, source, later)
         if not reverted:
-            reverted = self._reverted_lines(name, earlier(name), between, commit)
-        return replace(execution, reverted=reverted)
+            reverted = self._reverted_lines(name, undeployed_of(name), between, commit)
+        return replace(comparison, reverted=reverted)
 
     def _reverts_addition(self, commit: str, name: str) -> bool:
         """Return whether a commit that lacks a unit has reverted the commit that added it."""
@@ -341,22 +350,22 @@ class NewerTip:
             versions.append(UnitVersion())
         return versions
 
-    def _reverted_lines(self, name: str, earlier: list[str], between: list[str], commit: str) -> tuple[str, ...]:
+    def _reverted_lines(self, name: str, undeployed: list[str], between: list[str], commit: str) -> tuple[str, ...]:
         """Return the files and fields in which a commit undoes the lines of an undeployed commit."""
         is_readable = partial(self._is_readable, name)
         version = partial(self._possible_inputs, name)
         previous = next(filter(is_readable, reversed(between)), self._source)
         if not is_readable(commit) or not self._may_change(name, previous, commit):
             return ()
-        oldest_first = [*filter(is_readable, reversed(earlier)), self._source]
-        pending = []
+        oldest_first = [*filter(is_readable, reversed(undeployed)), self._source]
+        undeployed_edits = []
         for before, after in pairwise(oldest_first):
             if self._may_change(name, before, after):
-                pending.append((version(before), version(after)))
+                undeployed_edits.append((version(before), version(after)))
         changes = Changes(
             deployed=version(oldest_first[0]),
             source=version(self._source),
-            pending=pending,
+            pending=undeployed_edits,
             later=(version(previous), version(commit)),
         )
         return reverted_lines(changes, cache(self._content))
@@ -387,12 +396,12 @@ class NewerTip:
             return oid.encode()
         return self._own.objects.read(oid)
 
-    def _compare_with_tip(self, address: UnitAddress) -> bool:
+    def _uncached_differs_at_tip(self, address: UnitAddress) -> bool:
         """Return whether the two commits differ in the own inputs of a unit or of a producer that it reads.
 
         A unit that cannot be compared counts as different, because only equal inputs make a deletion safe.
         """
-        environment = address.environment or self._name
+        environment = address.environment or self._environment
         name = address.unit
         try:
             source = self._inputs_at(environment, self._source)
@@ -407,13 +416,13 @@ class NewerTip:
         values = None
         if source.has_fingerprint(unit):
             # The ledger has only this environment's units. One with the same name would supply the wrong values.
-            recorded = self._ledger.desired_of(name) if environment == self._name else None
+            recorded = self._ledger.desired_of(name) if environment == self._environment else None
             values = recorded_values(unit, recorded)
         digest = source.digest(unit, values)
         if digest is None or digest != tip.digest(tip.prepared.units[name], values):
             return True
         producers = {reference.producer for reference in unit.references}
-        return any(self._differs(UnitAddress(each.unit, each.environment or environment)) for each in producers)
+        return any(self._differs_at_tip(UnitAddress(each.unit, each.environment or environment)) for each in producers)
 
     def _has_fingerprint(self, name: str) -> bool:
         return self._own.has_fingerprint(self._own.prepared.units[name])
@@ -424,7 +433,7 @@ class NewerTip:
     def _is_deployed(self, inputs: OwnInputs | None, name: str) -> bool:
         return inputs is not None and inputs.is_deployed(name, self._ledger)
 
-    def _fingerprint_digest(self, commit: str, name: str) -> str | None:
+    def _uncached_digest_at(self, commit: str, name: str) -> str | None:
         """Return the digest of a unit that has a fingerprint, whose spec and files do not show every change."""
         if not self._has_fingerprint(name):
             return None
@@ -441,19 +450,19 @@ class NewerTip:
             # A unit's driver may not be installed.
             return {}
 
-    def _load_if_valid(self, commit: str) -> OwnInputs | None:
+    def _uncached_valid_inputs_at(self, commit: str) -> OwnInputs | None:
         try:
-            return self._inputs_at(self._name, commit)
+            return self._inputs_at(self._environment, commit)
         except NylError:
             return None
 
-    def _load(self, name: str, commit: str) -> OwnInputs | None:
+    def _uncached_inputs_at(self, environment: str, commit: str) -> OwnInputs | None:
         """Prepare an environment at a commit, or return None if it is not declared there. Raises NylError."""
-        if (name, commit) == (self._name, self._source):
+        if (environment, commit) == (self._environment, self._source):
             return self._own
         workspace = self._invocation.workspace
         project = workspace.project_at(commit)
-        if name not in project.environments:
+        if environment not in project.environments:
             return None
 
         def units_of(other: str) -> Mapping[str, RenderedUnit] | None:
@@ -461,7 +470,7 @@ class NewerTip:
                 return None
             return project.render(project.environments[other]).units
 
-        declared = workspace.worktree.environments.get(name, project.environments[name])
+        declared = workspace.worktree.environments.get(environment, project.environments[environment])
         rendered = render_environment(workspace, declared, Source(commit, is_proposal=True), self._invocation.sources)
         prepared = prepare_environment(workspace, rendered, units_of)
         return own_inputs(self._invocation, prepared, self._slots, self._own.promotions)

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.core.canonical import digest
+from nyl.core import canonical
 from nyl.core.diagnostics import NylError
 from nyl.core.pointers import get
 from nyl.core.structs import replace
@@ -35,6 +35,8 @@ from nyl.git.objects import ObjectReader
 from nyl.project.units import ApprovalBinding
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.units.driver import Driver
+
+_NO_RECORDED_KEY = ""
 
 
 class OwnInputs(Struct, frozen=True):
@@ -108,7 +110,7 @@ class OwnInputs(Struct, frozen=True):
             return False
         # After a failed execution, the recorded document is no longer the one that the receipt belongs to.
         executed = last_success(recorded, observed) or recorded
-        keys = dependency_keys(executed.resolved_spec)
+        recorded_keys = dependency_keys(executed.resolved_spec)
         values = recorded_values(unit, executed)
         if values is None:
             return False
@@ -116,10 +118,10 @@ class OwnInputs(Struct, frozen=True):
             spec, inputs = self.evaluate(unit, values)
         except NylError:
             return False
-        spec = with_dependency_keys(spec, lambda address: keys.get(address, ""))
+        spec = with_dependency_keys(spec, lambda address: recorded_keys.get(address, _NO_RECORDED_KEY))
         if unit.rendered.derived:
             # The receipts of earlier releases have no keys for derived dependencies. See `as_last_executed`.
-            spec = without_reruns(spec, [""])
+            spec = without_reruns(spec, [_NO_RECORDED_KEY])
         key = key_for_receipt(unit.driver, spec, inputs, observed.receipt, executed)
         return key == observed.receipt.execution_key
 
@@ -147,7 +149,7 @@ class OwnInputs(Struct, frozen=True):
             key,
             lambda values: self.digest(unit, values),
             reports_digest=unit.reports_digest,
-            spec_digest=digest(self.promotions.spec(unit)),
+            spec_digest=canonical.digest(self.promotions.spec(unit)),
             references=references,
             accepts_key=unit.is_script and not binds_plan(unit),
         )
@@ -205,16 +207,16 @@ def _key_inputs(
     invocation: Invocation, prepared: PreparedEnvironment, slots: SlotPool | None, known: dict[tuple[str, str], str]
 ) -> KeyInputs:
     if slots is None:
-        return KeyInputs(prepared.contents, prepared.inputs, None)
+        return KeyInputs(prepared.contents, prepared.inputs, fingerprints=None)
 
-    def place(unit: str) -> UnitCheckouts:
+    def checkouts_of(unit: str) -> UnitCheckouts:
         return plan_checkouts(prepared.contents[unit], prepared.inputs[unit])
 
     workspace = invocation.workspace
     fingerprints = Fingerprints(
         prepared.name,
         slots,
-        place,
+        checkouts_of,
         workspace.environ,
         workspace.cancellation,
         known,

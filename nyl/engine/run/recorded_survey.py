@@ -30,12 +30,12 @@ def survey_recorded(
     invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> tuple[Survey, frozenset[str]]:
     """Return the survey of an environment, and the units whose recorded fingerprint it assumed."""
-    start = start_survey(invocation, prepared, snapshot, None, planning=False)
-    documents = _documents(snapshot, invocation.workspace.clock.now())
-    recorded = _RecordedUnits(invocation, prepared, documents, start.own.complete)
-    inputs = _AssumedInputs(prepared.contents, prepared.inputs, None, recorded=recorded)
+    start = start_survey(invocation, prepared, snapshot, slots=None, planning=False)
+    documents = _latest_documents(snapshot, invocation.workspace.clock.now())
+    recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.own.complete)
+    inputs = _AssumedInputs(prepared.contents, prepared.inputs, fingerprints=None, recorded=recorded)
     own = replace(start.own, inputs=inputs, complete=recorded.complete)
-    survey = finish_survey(invocation, replace(start, own=own), None, None)
+    survey = finish_survey(invocation, replace(start, own=own), preceding=None, only=None)
     return survey, frozenset(recorded.assumed)
 
 
@@ -45,31 +45,38 @@ class _RecordedUnits(Struct):
     invocation: Invocation
     prepared: PreparedEnvironment
     documents: Mapping[str, DesiredUnit]
-    cached: CompletionOf
+    cached_completion: CompletionOf
     assumed: set[str] = set()
 
-    def complete(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> Completion | None:
-        if completion := self.cached(unit, spec):
+    def complete(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Completion | None:
+        if completion := self.cached_completion(unit, resolved_spec):
             return completion
-        document = self.unchanged(unit, spec)
+        document = self.assume_unchanged(unit, resolved_spec)
         if document is None:
             return None
-        completed = {**document.resolved_spec, "dependsOn": spec.get("dependsOn", [])}
+        completed = {**document.resolved_spec, "dependsOn": resolved_spec.get("dependsOn", [])}
         return Completion(completed, document.inputs.fingerprint, document.readiness)
 
-    def unchanged(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> DesiredUnit | None:
+    def assume_unchanged(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> DesiredUnit | None:
         """Return a unit's latest document, if it has the same inputs as far as they are known."""
-        names = (unit.name, *unit.rendered.former_names)
-        document = next(filter(None, map(self.documents.get, names)), None)
+        document = self._document_of(unit)
         if document is None or document.unit.kind != unit.rendered.kind:
             return None
-        declared = _own_key(unit, unit.rendered.spec, self.prepared.inputs[unit.name].record)
-        if declared != _own_key(unit, document.spec, document.inputs):
+        declared = _declaration_key(unit, unit.rendered.spec, self.prepared.inputs[unit.name].record)
+        if declared != _declaration_key(unit, document.spec, document.inputs):
             return None
-        if not (_has_same_references(unit, spec, document) and self._has_same_sources(unit, document)):
+        if not _has_same_references(unit, resolved_spec, document):
+            return None
+        if not self._has_same_sources(unit, document):
             return None
         self.assumed.add(unit.name)
         return document
+
+    def _document_of(self, unit: CheckedUnit) -> DesiredUnit | None:
+        for name in (unit.name, *unit.rendered.former_names):
+            if document := self.documents.get(name):
+                return document
+        return None
 
     def _has_same_sources(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
         """Compare the files of a kind that renders the project's resources, and so has no `files` of its own."""
@@ -98,13 +105,13 @@ class _AssumedInputs(KeyInputs, frozen=True, kw_only=True):
     def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
         if inputs := super().__call__(unit, resolved_spec):
             return inputs
-        document = self.recorded.unchanged(unit, resolved_spec)
+        document = self.recorded.assume_unchanged(unit, resolved_spec)
         if document is None:
             return None
         return replace(self.inputs[unit.name].record, fingerprint=document.inputs.fingerprint)
 
 
-def _documents(snapshot: StateSnapshot, now: Instant) -> dict[str, DesiredUnit]:
+def _latest_documents(snapshot: StateSnapshot, now: Instant) -> dict[str, DesiredUnit]:
     """Return the latest desired documents, including those of dead runs.
 
     Units with a condition are left out. They may have failed with another fingerprint than their document has.
@@ -115,18 +122,18 @@ def _documents(snapshot: StateSnapshot, now: Instant) -> dict[str, DesiredUnit]:
     for run in sort_runs(dead):
         desired |= dead[run].desired
         observed |= {unit: checkpoint.observed for unit, checkpoint in dead[run].checkpoints.items()}
-    unsettled = {unit for unit, document in observed.items() if document.condition}
-    return {unit: document for unit, document in desired.items() if unit not in unsettled}
+    with_condition = {unit for unit, document in observed.items() if document.condition}
+    return {unit: document for unit, document in desired.items() if unit not in with_condition}
 
 
-def _own_key(unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord) -> str:
+def _declaration_key(unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord) -> str:
     """Hash an unresolved spec and its inputs, without the fingerprint."""
     return execution_key(unit.driver, {**spec, "dependsOn": []}, replace(inputs, fingerprint=None))
 
 
-def _has_same_references(unit: CheckedUnit, spec: Mapping[str, Any], document: DesiredUnit) -> bool:
+def _has_same_references(unit: CheckedUnit, resolved_spec: Mapping[str, Any], document: DesiredUnit) -> bool:
     pointers = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
     try:
-        return all(get(spec, pointer) == get(document.resolved_spec, pointer) for pointer in pointers)
+        return all(get(resolved_spec, pointer) == get(document.resolved_spec, pointer) for pointer in pointers)
     except KeyError:
         return False

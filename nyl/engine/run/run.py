@@ -41,6 +41,7 @@ from nyl.units.streams import UnitLogs
 
 _SELF_EXPLANATORY = frozenset({Code.RUN_CANCELLED, Code.LEASE_LOST})
 """Errors whose messages already explain what happened to the results."""
+_NO_COMMITS = Landed(desired=None, observed=None)
 
 
 class RunConclusion(Protocol):
@@ -61,7 +62,7 @@ class RunConclusion(Protocol):
         """Return the report, including the `extra` diagnostics."""
 
 
-class _End(Struct, frozen=True):
+class _Finished(Struct, frozen=True):
     """A run's conclusion, the commits that record it, and any problems in writing them or releasing the lease."""
 
     conclusion: RunConclusion
@@ -108,7 +109,7 @@ class Run(ABC):
             scheduler = self._scheduler(session, facts)
             self._outcome = scheduler.outcome
 
-            def decide(snapshot: StateSnapshot) -> RunConclusion:
+            def run_units(snapshot: StateSnapshot) -> RunConclusion:
                 if snapshot is not initial:
                     # Step 6 conflicted with another writer, whose change must not be overwritten.
                     self._rebase(snapshot)
@@ -122,8 +123,9 @@ class Run(ABC):
 
             # 6. Write one transition commit per state ref, then release the lease.
             write = partial(self._commit, session, facts, executor)
-            end = decide_and_write(session, decide, write, give_up=partial(self._end_early, session))
-            return self._section(end, executor)
+            give_up = partial(self._finish_without_transition, session)
+            finished = decide_and_write(session, run_units, write, give_up=give_up)
+            return self._section(finished, executor)
 
     def _execute(self, scheduler: Scheduler, executor: UnitExecutor) -> None:
         while True:
@@ -133,10 +135,10 @@ class Run(ABC):
             if not self._recheck(scheduler, executor):
                 return
 
-    def _section(self, end: _End, executor: UnitExecutor) -> EnvironmentReport:
+    def _section(self, finished: _Finished, executor: UnitExecutor) -> EnvironmentReport:
         log_warnings = self._logs.warnings if self._logs else ()
-        diagnostics = (*self._warnings, *executor.warnings, *log_warnings, *end.diagnostics)
-        section = end.conclusion.section(end.landed, diagnostics)
+        diagnostics = (*self._warnings, *executor.warnings, *log_warnings, *finished.diagnostics)
+        section = finished.conclusion.section(finished.landed, diagnostics)
         return replace(section, units=tuple(_with_tool_results(row, executor) for row in section.units))
 
     def _report_if_unchanged(self, executor: UnitExecutor) -> EnvironmentReport | None:
@@ -152,7 +154,7 @@ class Run(ABC):
         # A cancelled run must not report success.
         if self._outcome.cancelled:
             return None
-        return conclusion.section(Landed(None, None), (*self._warnings, *executor.warnings))
+        return conclusion.section(_NO_COMMITS, (*self._warnings, *executor.warnings))
 
     @abstractmethod
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
@@ -201,11 +203,13 @@ class Run(ABC):
             resolution_timeout=self._workspace.config.orchestration.resolution_timeout,
         )
 
-    def _commit(self, session: Session, facts: RunFacts, executor: UnitExecutor, conclusion: RunConclusion) -> _End:
+    def _commit(
+        self, session: Session, facts: RunFacts, executor: UnitExecutor, conclusion: RunConclusion
+    ) -> _Finished:
         """Write the transition and release the lease. Raises StateMoved if another writer came first."""
         # The results of a stopped run stay on its run ref, and the next run imports them.
         if self._outcome.cancelled or self._outcome.interruption is not None:
-            return self._end_early(session, conclusion, self._outcome.interruption)
+            return self._finish_without_transition(session, conclusion, self._outcome.interruption)
         clock = self._workspace.clock
         runner = runner_name(self._workspace.environ)
         try:
@@ -215,26 +219,28 @@ class Run(ABC):
             released = _release_lease(session, run, clock, conclusion.consumption, conclusion.declared_kinds)
         except NylError as error:
             # Raising the error would drop the report of the units that ran.
-            return self._end_early(session, conclusion, error)
+            return self._finish_without_transition(session, conclusion, error)
         # The results are recorded, so a failure to release the lease is only a warning.
         problems = released.error.diagnostics if released.error else ()
         warnings = tuple(replace(problem, severity=Severity.WARNING) for problem in problems)
-        return _End(conclusion, landed, warnings)
+        return _Finished(conclusion, landed, warnings)
 
     def _write(self, session: Session, transition: Transition) -> Landed:
         if transition.empty:
-            return Landed(None, None)
+            return _NO_COMMITS
         self._workspace.progress(self._name, "writing the results")
         return session.commit(transition, self._transaction.archive)
 
-    def _end_early(self, session: Session, conclusion: RunConclusion, error: NylError | None) -> _End:
+    def _finish_without_transition(
+        self, session: Session, conclusion: RunConclusion, error: NylError | None
+    ) -> _Finished:
         """Release the lease without a transition. `error` is None if the run was cancelled."""
         self._outcome.interruption = error
         run_ref = self._transaction.store.refs.run(self._transaction.run)
         end = end_early(session, self._name, run_ref, self._outcome)
         end = replace(end, continuation=self._continuation)
         self.ended_early = end.cause
-        return _End(conclusion, Landed(None, None), end.diagnostics)
+        return _Finished(conclusion, _NO_COMMITS, end.diagnostics)
 
 
 class EarlyEnd(Struct, frozen=True):
@@ -387,8 +393,8 @@ def _late_holds_transition(
         if held is not stored:
             changed[unit] = held
     return Transition(
-        headline(run.operation, run.environment, ()),
-        summary((), (), (), {"held": sorted(changed)}),
+        headline(run.operation, run.environment, units=()),
+        summary(units=(), recovered=(), imported=(), details={"held": sorted(changed)}),
         trailers(run),
         desired=changed,
     )

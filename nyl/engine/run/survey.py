@@ -115,14 +115,14 @@ class Survey(Struct, frozen=True):
         """
         self.ledger.settle_rest()
         conclusion = Conclusion(
-            self.prepared,
-            RunFacts.dry_run(self.prepared.name, self.prepared.source, self.snapshot.desired_commit),
-            self.resolutions,
-            self.ledger,
-            RunOutcome(),
-            only,
-            RecordedKinds(workspace.recorded_driver),
-            self.deletions,
+            prepared=self.prepared,
+            facts=RunFacts.dry_run(self.prepared.name, self.prepared.source, self.snapshot.desired_commit),
+            resolutions=self.resolutions,
+            ledger=self.ledger,
+            outcome=RunOutcome(),
+            only=only,
+            kinds=RecordedKinds(workspace.recorded_driver),
+            deletions=self.deletions,
             local=workspace.is_local,
             pausing=self.pausing,
         )
@@ -169,36 +169,36 @@ def resolve_environment(
     workspace = invocation.workspace
     states = invocation.states
     units = prepared.units
-    history = RenameHistory(workspace, prepared.name, prepared.source)
+    rename_history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
-    ledger = load_ledger(store, snapshot, units, workspace.clock.now(), history)
+    ledger = load_ledger(store, snapshot, units, workspace.clock.now(), rename_history)
     forks = Forks(workspace, prepared, store, ledger)
-    foreign = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
-    former = recall_former_units(prepared, ledger, store, forks, foreign, rules.reapplied)
+    foreign_producers = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
+    former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
     # A preview's branch is routinely rewritten, so its history is no evidence. The recorded policies apply.
     if lifecycle.deletes and not prepared.environment.is_preview:
         # A unit may be missing by accident, or its last declaration may have retained it.
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
     # Tearing down a renamed or copied unit would destroy the resources of its successor.
-    record_twins(workspace, prepared, ledger, history)
+    record_twins(workspace, prepared, ledger, rename_history)
     lifecycle.settle(ledger)
     if own is None:
         own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
         own.inputs.evaluate_ahead(units.values(), invocation.slot_count)
     source = SourceFacts(
-        prepared.source.commit,
-        forks.is_older,
-        forks.is_diverged,
-        _exclusions(prepared),
-        former,
-        partial(changes_record, prepared, ledger),
+        commit=prepared.source.commit,
+        is_older=forks.is_older,
+        is_diverged=forks.is_diverged,
+        exclusions=_exclusions(prepared),
+        former_units=former_units,
+        changes_record=partial(changes_record, prepared, ledger),
     )
     resolver = Resolver(
         units,
         prepared.order,
         own.inputs,
-        foreign,
+        foreign_producers,
         ledger,
         replace(rules, retries=prepared.environment.is_preview),
         own.complete,
@@ -206,9 +206,9 @@ def resolve_environment(
         source=source,
         rotated=rotations.redeployed_keys if rotations else None,
     )
-    needs = partial(_declared_needs, prepared, resolver, is_plan=lifecycle.run is None)
+    needs = partial(_declared_needs, prepared, resolver, is_dry_run=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
-    lifecycle.obey_exclusions(workspace, prepared.environment, partial(_freezing_commits, workspace, prepared, ledger))
+    lifecycle.obey_exclusions(workspace, prepared.environment, partial(_excluding_commits, workspace, prepared, ledger))
     return resolver
 
 
@@ -272,9 +272,9 @@ def finish_survey(
         reapplied=reapplied,
         repairs=start.planning,
         local=invocation.workspace.is_local,
-        planned=only if start.planning else None,
-        retested=only if start.planning else frozenset(),
     )
+    if start.planning:
+        rules = replace(rules, planned=only, retested=only)
     rotations = read_rotations(invocation, prepared, start.snapshot)
     resolver = resolve_environment(
         invocation,
@@ -331,7 +331,7 @@ def _limit_plan(
     return warnings
 
 
-def _freezing_commits(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
+def _excluding_commits(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
     """Return the commits whose Terragrunt exclusions stop a teardown."""
     # A rollback's commit predates the unit, so only the checkout shows that it has been frozen.
     if ledger.rolled_back and workspace.head is not None:
@@ -352,13 +352,14 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
     return settings
 
 
-def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_plan: bool) -> Needs:
+def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_dry_run: bool) -> Needs:
     """Return the producers of the units that are deployed as declared. A plan assumes that executions succeed."""
     needs = {}
     for name, resolution in resolver.resolutions.items():
         # This run does not deploy the declaration, so the unit may still use its recorded producers.
         if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
-        if is_plan or resolution.decision.readable:
+        has_current_receipt = resolution.decision.readable
+        if is_dry_run or has_current_receipt:
             needs[name] = prepared.units[name].needs
     return needs

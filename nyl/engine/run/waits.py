@@ -37,12 +37,14 @@ def _wait_of(
     awaited = [address for address, found in producers.items() if isinstance(found, Unavailable) or address in expected]
     read = {reference.producer.seen_from(environment) for reference in unit.references}
     read.update(unit.rendered.followed)
-    followed = {address.seen_from(environment) for address in rerun_dependencies(unit.rendered.spec)}
+    rerun_with = {address.seen_from(environment) for address in rerun_dependencies(unit.rendered.spec)}
+    awaited_reads = [address for address in awaited if address in read]
+    awaited_reruns = [address for address in awaited if address in rerun_with]
     return ProducerWait(
-        tuple(map(str, awaited)),
-        tuple(str(address) for address in awaited if address in read),
-        tuple(str(address) for address in awaited if address in followed),
-        has_receipt,
+        producers=tuple(map(str, awaited)),
+        reads=tuple(map(str, awaited_reads)),
+        reruns_with=tuple(map(str, awaited_reruns)),
+        has_receipt=has_receipt,
         repeats_test=_repeats_test(survey, unit),
     )
 
