@@ -78,7 +78,9 @@ def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward
     """
     if relation is Relation.CONTAINS:
         return False
-    return is_forward_only if relation is Relation.OLDER else not is_changed()
+    if relation is Relation.OLDER:
+        return is_forward_only
+    return not is_changed()
 
 
 def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> bool:
@@ -127,11 +129,12 @@ def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion)
 
     Absence counts as a version, so this includes a file that was added and that `other` lacks.
     """
-    files = (
-        key[1]
-        for key in sorted({*before.files, *after.files})
-        if after.files.get(key) != before.files.get(key) == other.files.get(key)
-    )
+    files: list[str] = []
+    for key in sorted({*before.files, *after.files}):
+        original = before.files.get(key)
+        if after.files.get(key) != original and other.files.get(key) == original:
+            _source_field, path = key
+            files.append(path)
     fields = (field_path(pointer, "spec") for pointer in _missing_fields(before.spec, after.spec, other.spec, ""))
     return (*files, *fields)
 
@@ -145,8 +148,9 @@ def reverted_changes(earlier: Sequence[UnitVersion], source: UnitVersion, later:
     if not earlier:
         return ()
     deployed = earlier[-1]
-    restored = {change for version in earlier for change in missing_changes(version, source, later)}
-    return tuple(change for change in missing_changes(deployed, source, deployed) if change in restored)
+    restored = {change for version in earlier for change in missing_changes(before=version, after=source, other=later)}
+    pending = missing_changes(before=deployed, after=source, other=deployed)
+    return tuple(change for change in pending if change in restored)
 
 
 def superseded_error(environment: str, source: str, tip: str, undone: list[str]) -> NylError:
@@ -169,7 +173,8 @@ def tip_warning(environment: str, message: str, unit: str | None = None) -> Diag
 def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
     """If the tip is invalid, give its fix to the units that wait for its run, because that run fails."""
     warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
-    if all(each.unit is not None for each in warnings):
+    is_tip_invalid = any(each.unit is None for each in warnings)
+    if not is_tip_invalid:
         return diagnostics
     fix = invalid_tip_step(environment)
     return [replace(each, fix=fix) if each in warnings else each for each in diagnostics]
@@ -194,12 +199,16 @@ def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Dia
 def _missing_fields(before: object, after: object, other: object, pointer: str) -> Iterator[str]:
     if _is_same(before, after):
         return
-    old, new, others = map(_members, (before, after, other))
-    if old is not None and new is not None and others is not None and (old or new):
-        for key in sorted({*old, *new}):
-            was, became, is_now = (members.get(key, _ABSENT) for members in (old, new, others))
-            yield from _missing_fields(was, became, is_now, join(pointer, key))
-    elif _is_same(before, other):
+    in_before, in_after, in_other = map(_members, (before, after, other))
+    if in_before is not None and in_after is not None and in_other is not None:
+        keys = sorted({*in_before, *in_after})
+        for key in keys:
+            yield from _missing_fields(
+                in_before.get(key, _ABSENT), in_after.get(key, _ABSENT), in_other.get(key, _ABSENT), join(pointer, key)
+            )
+        if keys:
+            return
+    if _is_same(before, other):
         yield pointer
 
 

@@ -148,7 +148,7 @@ class ApproverSources(Struct, frozen=True):
 
 def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:
     """Return whether the approval covers the subject."""
-    return missing_approval(subject, approval, MANUAL_APPROVAL) is None
+    return missing_approval(subject, approval, need=MANUAL_APPROVAL) is None
 
 
 def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: Stop | None) -> Stop | None:
@@ -162,16 +162,19 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         return need
     if need is None and approval.digest is None:
         return None
-    if not approval.covers_any_key and (approval.key, approval.uid) != (subject.key, subject.uid):
+    has_approved_inputs = (approval.key, approval.uid) == (subject.key, subject.uid)
+    if not (has_approved_inputs or approval.covers_any_key):
         requirement = need.text if need else "the approval is limited to one change"
         changed = phrased(
-            "its execution key changed during the run, so the approval no longer applies",
-            "its inputs changed during the run, so the approval no longer applies",
+            text="its execution key changed during the run, so the approval no longer applies",
+            for_people="its inputs changed during the run, so the approval no longer applies",
         )
         return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
-    if approval.digest is None and subject.repaired:
+    if approval.digest is not None:
+        return None
+    if subject.repaired:
         return need
-    if approval.digest is None and subject.policy is not None and subject.policy.require_digest:
+    if subject.policy is not None and subject.policy.require_digest:
         text = "its approval must include the digest of a reviewed change (requireDigest: true)"
         return approval_stop(Cause.DIGEST_REQUIRED, text)
     return None

@@ -30,11 +30,12 @@ def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempt
     Earlier releases recorded none, so a condition or a missing receipt counts as an attempt that started.
     """
     receipt = observed.receipt if observed else None
-    attempts = _stored(document, receipt)
+    attempts = _stored_attempts(document, receipt)
     if attempts is None:
-        is_new = receipt is None and not _only_refused(document, observed)
-        attempts = _following(receipt, started=is_new and document.unit.uid is not None)
-    if not attempts.started and observed is not None and _shows_attempt(document, observed):
+        attempts = _attempts_after(receipt, started=_first_run_may_have_started(document, observed))
+    if attempts.started or observed is None:
+        return attempts
+    if _observed_shows_attempt(document, observed):
         return replace(attempts, started=True)
     return attempts
 
@@ -63,8 +64,8 @@ def last_success(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
     """Return the document last recorded while the unit was current, or None if there is none or it was not kept."""
     if observed is None or observed.receipt is None:
         return None
-    if succeeded := attempts_of(document, observed).succeeded:
-        return succeeded
+    if successful_document := attempts_of(document, observed).succeeded:
+        return successful_document
     if document.execution_key != observed.receipt.execution_key:
         return None
     return replace(document, attempts=None)
@@ -141,15 +142,18 @@ def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
 
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document of an execution that is about to start, with what may exist of `previous`."""
-    attempts = _following(observed.receipt if observed else None, started=True)
+    attempts = _attempts_after(observed.receipt if observed else None, started=True)
     producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
-        differs = any(previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS)
+        earlier = attempts_of(previous, observed)
+        changes_teardown = any(
+            previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS
+        )
         attempts = replace(
             attempts,
             succeeded=last_success(previous, observed),
-            other_teardown=differs or attempts_of(previous, observed).other_teardown,
-            versions=attempts_of(previous, observed).versions,
+            other_teardown=changes_teardown or earlier.other_teardown,
+            versions=earlier.versions,
         )
         producers = (*producers_of(previous, observed), *producers)
     attempts = replace(attempts, source_commit=document.source_commit, producers=tuple(dict.fromkeys(producers)))
@@ -176,8 +180,8 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
     `previous` and `observed` are the documents from before the execution. A new unit keeps its uid, but no claim.
     """
     if previous is None or not may_exist(previous, observed):
-        return replace(started, attempts=Attempts(), claims=None if started.claims is None else {})
-    return with_known_attempts(_restored(previous, started), observed)
+        return replace(started, attempts=Attempts(started=False), claims=None if started.claims is None else {})
+    return with_known_attempts(_with_earlier_spec(earlier=previous, newest=started), observed)
 
 
 def inherit_attempts(
@@ -187,9 +191,12 @@ def inherit_attempts(
 
     An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
     """
-    if replaced is None or replaced.execution_key == document.execution_key or not has_attempt(replaced, failure):
+    if replaced is None or replaced.execution_key == document.execution_key:
         return document, observed
-    document = replace(document, attempts=start_record(replaced, document, observed).attempts)
+    if not has_attempt(replaced, failure):
+        return document, observed
+    attempts = start_record(replaced, previous=document, observed=observed).attempts
+    document = replace(document, attempts=attempts)
     if failure is None or failure.condition is None:
         return document, observed
     return document, replace(observed or ObservedUnit(document.unit), condition=failure.condition)
@@ -207,14 +214,15 @@ def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) ->
 
 def without_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Drop the attempts that precede the unit's receipt."""
-    if document.attempts is None or _stored(document, observed.receipt if observed else None):
+    receipt = observed.receipt if observed else None
+    if document.attempts is None or _stored_attempts(document, receipt) is not None:
         return document
     return replace(document, attempts=None)
 
 
 def without_attempts(document: DesiredUnit, observed: ObservedUnit) -> DesiredUnit:
     """Return a unit's document as if no attempt had followed its receipt."""
-    restored = _restored(last_success(document, observed) or document, document)
+    restored = _with_earlier_spec(earlier=last_success(document, observed) or document, newest=document)
     return replace(restored, attempts=None)
 
 
@@ -226,10 +234,11 @@ def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
     attempts = attempts_of(document, observed)
     if document.unit.kind != SCRIPT_KIND or attempts.succeeded is None:
         return document
-    return replace(_restored(attempts.succeeded, document), attempts=replace(attempts, succeeded=None))
+    restored = _with_earlier_spec(earlier=attempts.succeeded, newest=document)
+    return replace(restored, attempts=replace(attempts, succeeded=None))
 
 
-def _restored(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
+def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
     """Return an earlier spec and its inputs, with the newest identity, lifecycle, deletion policy and approval."""
     return replace(
         earlier,
@@ -250,11 +259,11 @@ def _with_safeguards(spec: Data, newest: Data) -> dict[str, Any]:
     return kept | {name: newest[name] for name in _SAFEGUARDS if name in newest}
 
 
-def _following(receipt: Receipt | None, *, started: bool) -> Attempts:
+def _attempts_after(receipt: Receipt | None, *, started: bool) -> Attempts:
     return Attempts(started, receipt.run, receipt.execution_key) if receipt else Attempts(started)
 
 
-def _stored(document: DesiredUnit, receipt: Receipt | None) -> Attempts | None:
+def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts | None:
     """Return the stored attempts if they follow this receipt. Those of a removed incarnation follow none."""
     attempts = document.attempts
     if attempts is None or document.unit.uid is None:
@@ -263,17 +272,25 @@ def _stored(document: DesiredUnit, receipt: Receipt | None) -> Attempts | None:
     return attempts if (attempts.receipt_run, attempts.receipt_key) == latest else None
 
 
-def _shows_attempt(document: DesiredUnit, observed: ObservedUnit) -> bool:
+def _first_run_may_have_started(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    if observed is not None and observed.receipt is not None:
+        return False
+    return document.unit.uid is not None and not _was_refused_every_claim(document, observed)
+
+
+def _observed_shows_attempt(document: DesiredUnit, observed: ObservedUnit) -> bool:
     if observed.receipt is not None and observed.receipt.abandoned_teardown is not None:
         return True
     condition = observed.condition
     if condition is None or condition.work is not Work.EXECUTION:
         return False
-    return not (condition.unstarted or _only_refused(document, observed))
+    return not (condition.unstarted or _was_refused_every_claim(document, observed))
 
 
-def _only_refused(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+def _was_refused_every_claim(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     """Return whether an earlier release refused every claim of a new unit. One that passed would still be recorded."""
-    if observed is None or observed.condition is None or observed.receipt or observed.claims:
+    if observed is None or observed.condition is None:
+        return False
+    if observed.receipt or observed.claims:
         return False
     return observed.condition.category == FailureCategory.OWNERSHIP and document.claims == {}

@@ -30,6 +30,8 @@ from nyl.state.model.coordination import Checkpoint
 from nyl.state.model.documents import Data, DesiredUnit, EnvironmentRecord, ObservationType, ObservedUnit, Settled
 from nyl.state.model.snapshot import StateSnapshot
 
+_STORED_RANK = -1
+
 
 class Dependencies(Struct, frozen=True):
     """The units that a unit depends on."""
@@ -67,49 +69,60 @@ class UnitAttestations(Struct, frozen=True):
         """Return the documents to write, by unit. None deletes those of a replaced receipt."""
         stored = self.snapshot.attestations
         units = {*stored, *self.checkpoints, *self.declared} - {ENVIRONMENT_SCOPE}
-        after = {unit: self.of(unit) for unit in sorted(units)}
-        # A run that changes nothing else must not write a commit to delete a document that no longer counts.
-        return {
-            unit: document
-            for unit, document in after.items()
-            if document != stored.get(unit) and (document or self._rank(unit) >= 0)
-        }
+        changes: dict[str, Attestations | None] = {}
+        for unit in sorted(units):
+            document = self.of(unit)
+            if document == stored.get(unit):
+                continue
+            # A run that changes nothing else must not write a commit to delete a document that no longer counts.
+            if document is None and not self._has_new_receipt(unit):
+                continue
+            changes[unit] = document
+        return changes
 
     def of(self, unit: str) -> Attestations | None:
         """Return the attestations of a unit's latest receipt."""
         subject = receipt_subject(self._observed(unit))
-        document = self._reported(unit)
-        if subject is None or not (document or self.declared.get(unit, Dependencies()).attests):
+        document = self._latest_document(unit)
+        if subject is None:
             return None
-        foreign = self._foreign_runs(unit)
-        if document is None:
+        declares_attestations = self.declared.get(unit, Dependencies()).attests
+        if document is None and not declares_attestations:
+            return None
+
+        foreign_runs = self._foreign_runs(unit)
+        rechecked = self.rechecked.get(unit, {})
+        if document is not None:
+            document = replace(document, foreign_runs={**document.foreign_runs, **foreign_runs})
+            if dependency := self.later_dependency(unit):
+                document = _outdated(document, dependency)
+        elif foreign_runs or rechecked:
             # A pass that `nyl attest` adds later must not be outdated by the runs that are known now.
-            document = Attestations(subject, {}, foreign_runs=foreign)
-            return merge_results(document, subject, self.rechecked.get(unit, {})) or (document if foreign else None)
-        document = replace(document, foreign_runs={**document.foreign_runs, **foreign})
-        if dependency := self.later_dependency(unit):
-            document = _outdated(document, dependency)
-        return merge_results(document, subject, self.rechecked.get(unit, {})) or document
+            document = Attestations(subject, results={}, foreign_runs=foreign_runs)
+        else:
+            return None
+        merged = merge_results(document, subject, rechecked)
+        return document if merged is None else merged
 
     def later_dependency(self, unit: str) -> str | None:
         """Return the nearest dependency that ran after a unit, if the stored attestations do not reflect that yet."""
-        later = [name for name in self._upstream(unit) if self._ran_after(name, unit)]
-        document = self._reported(unit)
-        if document and self._rank(unit) < len(self.dead_runs):
-            later += _unknown_runs(self._foreign_runs(unit), document, self._observed(unit))
+        later = [name for name in self._tested_units(unit) if self._ran_after(name, unit)]
+        document = self._latest_document(unit)
+        if document and not self._ran_in_this_run(unit):
+            later += _foreign_dependencies_run_since(self._foreign_runs(unit), document, self._observed(unit))
         return next(iter(later), None)
 
-    def _reported(self, unit: str) -> Attestations | None:
+    def _latest_document(self, unit: str) -> Attestations | None:
         document = self.snapshot.attestations.get(unit)
         if unit in self.checkpoints:
             document = after_checkpoint(document, self.checkpoints[unit])
         return document_for(document, receipt_subject(self._observed(unit)))
 
-    def _upstream(self, unit: str) -> list[str]:
-        return _upstream(unit, lambda name: self._dependencies(name).units)
+    def _tested_units(self, unit: str) -> list[str]:
+        return _with_dependencies(unit, lambda name: self._dependencies(name).units)
 
     def _foreign_runs(self, unit: str) -> dict[str, str]:
-        dependencies = map(self._dependencies, self._upstream(unit))
+        dependencies = map(self._dependencies, self._tested_units(unit))
         return {name: run for each in dependencies for name, run in each.foreign_runs.items()}
 
     def _observed(self, unit: str) -> ObservedUnit | None:
@@ -126,16 +139,59 @@ class UnitAttestations(Struct, frozen=True):
         subject = receipt_subject(self._observed(unit))
         stored = self.restored.get(unit) or self.snapshot.observed.get(unit)
         if subject is None or subject == receipt_subject(stored):
-            return -1
+            return _STORED_RANK
         return self.dead_runs.index(subject.run) if subject.run in self.dead_runs else len(self.dead_runs)
+
+    def _has_new_receipt(self, unit: str) -> bool:
+        return self._rank(unit) != _STORED_RANK
+
+    def _ran_in_this_run(self, unit: str) -> bool:
+        return self._rank(unit) == len(self.dead_runs)
 
     def _ran_after(self, dependency: str, unit: str) -> bool:
         own = receipt_subject(self._observed(unit))
         theirs = receipt_subject(self._observed(dependency))
-        if own and theirs and self._rank(unit) >= 0 and own.run in set(self.snapshot.evidence):
+        if own and theirs and self._has_new_receipt(unit) and own.run in set(self.snapshot.evidence):
             # `recover --accept` adopts a result after other runs were recorded. Only the run IDs order them.
             return str(theirs.run) > str(own.run)
         return self._rank(dependency) > self._rank(unit)
+
+
+def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:
+    """Return the document that adds `new` to a subject's results, or None if all are already recorded.
+
+    A repeated result keeps its first time, source and reason, so that it does not restart a soak time.
+    """
+    document = document_for(stored, subject) or Attestations(subject, {})
+    known = document.results
+    changed = {name: entry for name, entry in new.items() if name not in known or known[name].result != entry.result}
+    outdated = {name: dependency for name, dependency in document.outdated.items() if name not in new}
+    if not changed and outdated == document.outdated:
+        return None
+    return replace(document, results=dict(sorted({**known, **changed}.items())), outdated=outdated)
+
+
+def driver_results(reported: Mapping[str, str], at: Instant) -> dict[str, Attestation]:
+    """Convert the validated results of a driver to their stored form."""
+    return {name: Attestation(AttestationResult(result), at, "driver") for name, result in reported.items()}
+
+
+def checkpoint_changes(
+    snapshot: StateSnapshot, checkpoints: Mapping[str, Checkpoint]
+) -> dict[str, Attestations | None]:
+    """Return the attestations to write with checkpoints that are recorded outside a run, by unit."""
+    return UnitAttestations(snapshot, checkpoints).changes()
+
+
+def after_checkpoint(stored: Attestations | None, checkpoint: Checkpoint) -> Attestations | None:
+    """Return the attestations of a checkpoint's receipt. Stored ones take precedence, because they are newer."""
+    subject = receipt_subject(checkpoint.observed)
+    return document_for(stored, subject) or document_for(checkpoint.attestations, subject)
+
+
+def tested_units(unit: str, desired_of: Callable[[str], DesiredUnit | None]) -> list[str]:
+    """Return a unit, and the units of its environment whose execution outdates its pass."""
+    return _with_dependencies(unit, lambda name: _recorded_dependencies(desired_of(name)))
 
 
 def upstream_runs(snapshot: StateSnapshot, unit: str) -> dict[str, str]:
@@ -171,12 +227,13 @@ def document_reports(
 ) -> tuple[AttestationReport, ...]:
     """Like `attestation_reports`, and name the dependency that made a pass pending."""
     results, outdated = (document.results, document.outdated) if document else ({}, {})
-    return tuple(
-        replace(report, reason=f"{outdated[report.name]} ran after its pass", outdated_by=outdated[report.name])
-        if report.status is AttestationStatus.PENDING and report.name in outdated
-        else report
-        for report in attestation_reports(names, results, external)
-    )
+    reports: list[AttestationReport] = []
+    for report in attestation_reports(names, results, external):
+        if report.status is AttestationStatus.PENDING and report.name in outdated:
+            dependency = outdated[report.name]
+            report = replace(report, reason=f"{dependency} ran after its pass", outdated_by=dependency)
+        reports.append(report)
+    return tuple(reports)
 
 
 def attestation_reports(
@@ -207,12 +264,29 @@ def environment_attestation_reports(
     record = snapshot.environment_record
     receipts = receipts_digest(snapshot.observed, record.ownership) if names and record else None
     subject = Subject(receipts=receipts) if receipts else None
-    return attestation_reports(names, results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject), names)
+    results = results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
+    return attestation_reports(names, results, external=names)
 
 
 def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
     """Return the attestations that the stored Environment declares."""
     return resources.environment_attestations(record.document) if record else ()
+
+
+def attestations_data(reports: Iterable[AttestationReport]) -> dict[str, dict[str, str]]:
+    """Return attestations by name in their stored form, with `result: pending` for those without a result."""
+    data = {}
+    for report in reports:
+        at = report.at.iso() if report.at else ""
+        fields = {
+            "result": report.status.value,
+            "at": at,
+            "source": report.source,
+            "reason": report.reason,
+            "url": report.url,
+        }
+        data[report.name] = {key: value for key, value in fields.items() if value}
+    return data
 
 
 def driver_retest_commands(
@@ -273,54 +347,6 @@ def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: 
     return Sentence(f"{repair}record a pass with ", retest)
 
 
-def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:
-    """Return the document that adds `new` to a subject's results, or None if all are already recorded.
-
-    A repeated result keeps its first time, source and reason, so that it does not restart a soak time.
-    """
-    document = document_for(stored, subject) or Attestations(subject, {})
-    known = document.results
-    changed = {name: entry for name, entry in new.items() if name not in known or known[name].result != entry.result}
-    outdated = {name: dependency for name, dependency in document.outdated.items() if name not in new}
-    if not changed and outdated == document.outdated:
-        return None
-    return replace(document, results=dict(sorted({**known, **changed}.items())), outdated=outdated)
-
-
-def driver_results(reported: Mapping[str, str], at: Instant) -> dict[str, Attestation]:
-    """Convert the validated results of a driver to their stored form."""
-    return {name: Attestation(AttestationResult(result), at, "driver") for name, result in reported.items()}
-
-
-def checkpoint_changes(
-    snapshot: StateSnapshot, checkpoints: Mapping[str, Checkpoint]
-) -> dict[str, Attestations | None]:
-    """Return the attestations to write with checkpoints that are recorded outside a run, by unit."""
-    return UnitAttestations(snapshot, checkpoints).changes()
-
-
-def after_checkpoint(stored: Attestations | None, checkpoint: Checkpoint) -> Attestations | None:
-    """Return the attestations of a checkpoint's receipt. Stored ones take precedence, because they are newer."""
-    subject = receipt_subject(checkpoint.observed)
-    return document_for(stored, subject) or document_for(checkpoint.attestations, subject)
-
-
-def attestations_data(reports: Iterable[AttestationReport]) -> dict[str, dict[str, str]]:
-    """Return attestations by name in their stored form, with `result: pending` for those without a result."""
-    data = {}
-    for report in reports:
-        at = report.at.iso() if report.at else ""
-        fields = {
-            "result": report.status.value,
-            "at": at,
-            "source": report.source,
-            "reason": report.reason,
-            "url": report.url,
-        }
-        data[report.name] = {key: value for key, value in fields.items() if value}
-    return data
-
-
 def settle(
     record: EnvironmentRecord, observed: Mapping[str, ObservedUnit], previous: Settled | None, now: Instant
 ) -> Settled | None:
@@ -340,20 +366,18 @@ def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, 
     """
     if stored is None:
         return settles or record.applied_promotion_sequence is not None
-    return (
-        (settles and record.source_commit != stored.source_commit)
-        or (record.settled != stored.settled and (writes or record.settled is not None))
-        or record.applied_promotion_sequence != stored.applied_promotion_sequence
-        or (record.undeployed_units or ()) != (stored.undeployed_units or ())
-    )
+    if settles and record.source_commit != stored.source_commit:
+        return True
+    if record.settled != stored.settled:
+        is_settled = record.settled is not None
+        if is_settled or writes:
+            return True
+    if record.applied_promotion_sequence != stored.applied_promotion_sequence:
+        return True
+    return (record.undeployed_units or ()) != (stored.undeployed_units or ())
 
 
-def tested_units(unit: str, desired_of: Callable[[str], DesiredUnit | None]) -> list[str]:
-    """Return a unit, and the units of its environment whose execution outdates its pass."""
-    return _upstream(unit, lambda name: _recorded_dependencies(desired_of(name)))
-
-
-def _upstream(unit: str, dependencies_of: Callable[[str], Collection[str]]) -> list[str]:
+def _with_dependencies(unit: str, dependencies_of: Callable[[str], Collection[str]]) -> list[str]:
     """Return a unit and its direct and indirect dependencies, nearest first."""
     found = [unit]
     seen = {unit}
@@ -368,13 +392,15 @@ def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
     """Return the units of the same environment that a desired document requires."""
     if document is None:
         return set()
-    own = (None, document.unit.environment)
+    here = (None, document.unit.environment)
     entries = (entry for entry in document.spec.get("dependsOn", ()) if isinstance(entry, Mapping))
-    inferred = {entry["unit"] for entry in entries if entry.get(INFERRED) and entry.get("environment") in own}
-    return {producer.unit for producer in declared_producers(document) if producer.environment in own} - inferred
+    inferred = {entry["unit"] for entry in entries if entry.get(INFERRED) and entry.get("environment") in here}
+    return {producer.unit for producer in declared_producers(document) if producer.environment in here} - inferred
 
 
-def _unknown_runs(foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None) -> list[str]:
+def _foreign_dependencies_run_since(
+    foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None
+) -> list[str]:
     """Return the dependencies in other environments whose runs are new. Names may have changed, so runs decide."""
     followed = observed.receipt.dependency_runs if observed and observed.receipt else None
     known = {*document.foreign_runs.values(), *(followed or {}).values()}

@@ -127,6 +127,28 @@ class CommentApproval(Struct, frozen=True):
     """Empty if every planned destruction is approved."""
 
 
+class _LaterMerges:
+    def __init__(self) -> None:
+        self._unrelated = set[int]()  # the pull requests that did not change the unit
+        self._pending_in = defaultdict[ResourceChange, set[int]](set)
+        self._seen_as_planned = set[ResourceChange]()  # the pending destructions whose final values a person saw
+
+    def add(self, comment: PlanComment, pending: ShownUnit, seen_as_planned: ShownUnit) -> None:
+        self._seen_as_planned.update(seen_as_planned.resources)
+        for change in pending.resources:
+            self._pending_in[change].add(comment.number)
+        if comment.on_base:
+            self._unrelated.add(comment.number)
+
+    def overwriters_of(self, comment: PlanComment) -> frozenset[int | None]:
+        return comment.overwritten_by - self._unrelated
+
+    def shown_again(self, own: ShownUnit, overwriters: Set[int | None]) -> ShownUnit:
+        # A pull request that lists a destruction as pending has neither undone it nor caused it again.
+        not_undone = (change for change in own.resources if overwriters <= self._pending_in[change])
+        return ShownUnit(resources=tuple(change for change in not_undone if change in self._seen_as_planned))
+
+
 def approved_destructions(
     planned: Destruction,
     commits: Sequence[Commit],
@@ -140,29 +162,21 @@ def approved_destructions(
     approved = _NOTHING
     counted = list[int]()
     objections = list[tuple[int, Objection]]()
-    unrelated = set[int]()  # the pull requests that did not change the unit
-    pending_in = defaultdict[ResourceChange, set[int]](set)
-    seen_as_planned = set[ResourceChange]()  # the pending destructions whose final values a person saw
+    later = _LaterMerges()
 
     for commit in undeployed_commits(commits, runs):
         for comment in comments_of(commit.id):
             own, pending = _own_and_pending(comment, commits, runs)
-            overwriters = comment.overwritten_by - unrelated
+            overwriters = later.overwriters_of(comment)
             valid, reasons = _still_valid(planned, comment, own, overwriters)
             if not comment.is_unattended:
-                # A pull request that lists a destruction as pending has neither undone it nor caused it again.
-                lasting = (each for each in own.resources if overwriters <= pending_in[each])
-                valid |= ShownUnit(resources=tuple(each for each in lasting if each in seen_as_planned))
+                valid |= later.shown_again(own, overwriters)
             if valid != _NOTHING:
                 approved |= valid
                 counted.append(comment.number)
 
-            seen, _ = _still_valid(planned, comment, pending, overwriters)
-            seen_as_planned.update(seen.resources)
-            for change in pending.resources:
-                pending_in[change].add(comment.number)
-            if comment.on_base:
-                unrelated.add(comment.number)
+            seen_as_planned, _ = _still_valid(planned, comment, pending, overwriters)
+            later.add(comment, pending, seen_as_planned)
             objections += [(comment.number, each) for each in (*_why_not_own(comment, pending), *reasons)]
         if approved.covers(planned.changes):
             return CommentApproval(approved, tuple(counted), ())
@@ -174,18 +188,18 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
 
     Every run counts, because the last one may have gone back. The failures at the end leave their comments for a retry.
     """
-    undeployed = len(commits)
-    awaits_retry = True
-    next_lag = 0
-    for run in runs:
-        lag = _lag(commits, run)
-        was_rolled_back = next_lag > lag
-        if was_rolled_back or not run.may_be_retried:
-            awaits_retry = False
-        if not awaits_retry:
-            undeployed = min(undeployed, lag)
-        next_lag = lag
+    lags = [_lag(commits, run) for run in runs]
+    awaiting_retry = _count_awaiting_retry(runs, lags)
+    undeployed = min(lags[awaiting_retry:], default=len(commits))
     return commits[:undeployed]
+
+
+def _count_awaiting_retry(runs: Sequence[UnitRun], lags: Sequence[int]) -> int:
+    for index, run in enumerate(runs):
+        was_rolled_back = index > 0 and lags[index - 1] > lags[index]
+        if was_rolled_back or not run.may_be_retried:
+            return index
+    return len(runs)
 
 
 def _lag(commits: Sequence[Commit], run: UnitRun) -> int:
@@ -217,13 +231,19 @@ def _own_and_pending(
 def _is_deployed(pending: PendingDestructions, commits: Sequence[Commit], runs: Sequence[UnitRun]) -> bool:
     """Return whether the base's work was deployed after the comment's plan, and not rolled back."""
     last = next((run for run in runs if not run.may_be_retried), None)
-    if last is None or last.is_override or pending.state in last.states:
+    if last is None or last.is_override:
+        return False
+    ran_before_plan = pending.state in last.states
+    if ran_before_plan:
         return False
     # If the base's last commit did not change the unit, the run has an earlier one.
     if pending.execution_key is not None and pending.execution_key == last.execution_key:
         return True
     ids = [commit.id for commit in commits]
-    return last.source in ids and pending.base in ids[ids.index(last.source) :]
+    if last.source not in ids:
+        return False
+    deployed_ids = ids[ids.index(last.source) :]
+    return pending.base in deployed_ids
 
 
 def _still_valid(

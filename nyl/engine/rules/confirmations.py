@@ -63,14 +63,14 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
     def remaining(options: Iterable[str]) -> tuple[str, ...]:
         return tuple(each for each in options if unit_option(each, environments) not in finished)
 
-    resumed = request.confirmation.resumed if request.confirmation else frozenset()
+    resumed_pauses = request.confirmation.resumed if request.confirmation else frozenset()
     return replace(
         request,
         # --reapply would run a unit again, and a unit that was torn down can no longer be named.
         units=remaining(request.units) if request.reapply else request.units,
         deletions=replace(request.deletions, teardown_of=remaining(request.deletions.teardown_of)),
         approval=_confirmed_approvals(request.approval, report, question),
-        confirmation=Confirmation(resumed.union(question.pauses.values())),
+        confirmation=Confirmation(resumed=resumed_pauses.union(question.pauses.values())),
     )
 
 
@@ -128,19 +128,20 @@ def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Quest
     that the person has not seen.
     """
     environments = [section.environment for section in report.environments]
-    settled = _finished(report) | question.plans.keys()
+    finished_or_confirmed = _finished(report) | question.plans.keys()
     waiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
-    unapproved = waiting - settled
+    still_waiting = waiting - finished_or_confirmed
     options = []
     for option in choice.units:
         name, _, digest = option.partition("=")
         address = unit_option(name, environments)
-        if address in settled:
+        if address in finished_or_confirmed:
             continue
-        if digest or address not in unapproved:
-            options.append(option)
+        if address in still_waiting and not digest:
+            continue
+        options.append(option)
     options += (f"{environment}/{unit}={row.shown_digest}" for (environment, unit), row in question.plans.items())
-    return replace(choice, units=tuple(options), everything=choice.everything and not unapproved)
+    return replace(choice, units=tuple(options), everything=choice.everything and not still_waiting)
 
 
 def _rows(report: Report) -> dict[Address, UnitReport]:
@@ -168,7 +169,8 @@ def _finished_work(section: EnvironmentReport) -> EnvironmentReport:
 def _combined_section(earlier: EnvironmentReport, later: EnvironmentReport) -> EnvironmentReport:
     rows = {row.unit: row for row in earlier.units if row.verdict is not Result.CURRENT or row.moved_from}
     for row in later.units:
-        if row.unit not in rows or row.verdict is not Result.CURRENT:
+        would_hide_earlier_work = row.unit in rows and row.verdict is Result.CURRENT
+        if not would_hide_earlier_work:
             rows[row.unit] = row
     return replace(
         later,

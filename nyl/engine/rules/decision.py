@@ -197,14 +197,15 @@ def decide(
     receipt = observed.receipt if observed else None
     if condition is not None and retries:
         retryable = replace(condition, retryable=True, needs_operator=False)
-        return _decide_condition(retryable, RecoveryPolicy.CONVERGE, None, key=key)
+        return _decide_condition(retryable, RecoveryPolicy.CONVERGE, inspected=None, key=key)
     if condition is not None:
         return _decide_condition(condition, policy, inspected, key=key)
     if receipt is None:
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     if receipt.execution_key != key:
         reason = outdated_reason(receipt, behavior_version)
-        return Decision(DecisionStatus.READY, reason, recovering=isinstance(inspected, Succeeded))
+        was_uncertain = isinstance(inspected, Succeeded)
+        return Decision(DecisionStatus.READY, reason, recovering=was_uncertain)
     # After the revert of a half-applied change, the key matches again, but the resources may not.
     if attempted:
         return Decision(DecisionStatus.READY, "an unfinished attempt may have changed it since its last success")
@@ -246,7 +247,7 @@ def rotation_reason(keys: Sequence[str]) -> str:
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:
     """Decide for a unit whose execution key is unknown because its fingerprint was not evaluated."""
     if observed is not None and observed.condition is not None:
-        return _decide_condition(observed.condition, policy, None, key=None)
+        return _decide_condition(observed.condition, policy, inspected=None, key=None)
     if observed is None or observed.receipt is None:
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     return Decision(DecisionStatus.READY, Clauses(NOT_EVALUATED))
@@ -520,16 +521,16 @@ def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
     details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
-    repair = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
-    manual_repair = _grant(candidate, GrantedOptions(approval=repair.stop is not None), reapply=True)
+    restoring = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
+    reapply_options = _options_for_unit(candidate, GrantedOptions(approval=restoring.stop is not None), reapply=True)
     # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
-        return _drifted(reason, manual_repair)
+        return _drifted(reason, reapply_options)
     if rules.drift_repair is DriftRepair.MANUAL:
-        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), manual_repair)
+        return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
     if not rules.repairs:
-        return replace(repair, status=DecisionStatus.DRIFTED)
-    return repair
+        return replace(restoring, status=DecisionStatus.DRIFTED)
+    return restoring
 
 
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
@@ -542,10 +543,12 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     )
     approval = rules.approved.get(candidate.unit)
     decision = replace(decision, limit=candidate.review.limit)
-    stop = candidate.review.stop or missing_approval(subject, approval, _need_of_approval(candidate, rules, decision))
+    stop = candidate.review.stop
+    if stop is None:
+        stop = missing_approval(subject, approval, need=_need_of_approval(candidate, rules, decision))
     if stop is not None:
         if stop.lifted_by is not None:
-            stop = replace(stop, lifted_by=_grant(candidate, stop.lifted_by, reapply=decision.forced))
+            stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
         # `drifted` makes a waiting unit readable. Consumers must not read one whose last execution failed.
         waiting = replace(decision, drifted=decision.drifted and candidate.current)
         return _awaiting(waiting, stop)
@@ -558,7 +561,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     return decision
 
 
-def _grant(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
+def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
     return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
 
 
