@@ -56,16 +56,21 @@ class Teardown(Struct, frozen=True):
 
     def reads(self, variable: str) -> bool:
         """Return whether the teardown uses a variable, in its spec or in its files."""
-        return re.search(rf"\b{re.escape(variable)}\b", teardown_text(self._with_files)) is not None
+        text = teardown_text(self._spec_with_files)
+        return re.search(rf"\b{re.escape(variable)}\b", text) is not None
+
+    def reads_in_both_steps(self, variable: str) -> bool:
+        """Return whether both `command` and `teardown` use a variable, in the spec or in their files."""
+        return both_steps_read(self._spec_with_files, variable)
 
     def selects_by(self, variable: str, other: Data) -> bool:
         """Return whether a name can select other resources than those of the spec `other`. Both steps must use it."""
         if self.unit.document.spec.get("command") != other.get("command"):
             return self.reads(variable)
-        return both_steps_read(self._with_files, variable)
+        return self.reads_in_both_steps(variable)
 
     @property
-    def _with_files(self) -> Data:
+    def _spec_with_files(self) -> Data:
         spec = self.unit.document.spec
         command = [spec.get("command"), *self.command_lines]
         teardown = [spec.get("teardown"), *self.teardown_lines]
@@ -80,13 +85,14 @@ def versions_to_tear_down(
     The failed executions follow the recorded teardown, newest first. Their teardowns may fail, because their scripts
     may be broken, and because they often delete the same resources again.
     """
-    document = unit.document
-    versions = [TeardownVersion(document)] if "teardown" in document.spec else []
-    for execution in reversed(attempts_of(document, unit.observed).versions):
-        if "teardown" not in execution.spec:
+    recorded = unit.document
+    versions = [TeardownVersion(recorded)] if "teardown" in recorded.spec else []
+    failed_executions = attempts_of(recorded, unit.observed).versions
+    for failed in reversed(failed_executions):
+        if "teardown" not in failed.spec:
             continue
-        if _may_declare_other_resources(execution, document) or has_other_files(execution):
-            versions.append(TeardownVersion(execution, must_succeed=False))
+        if _may_declare_other_resources(failed, recorded) or has_other_files(failed):
+            versions.append(TeardownVersion(failed, must_succeed=False))
     return versions
 
 
@@ -95,7 +101,8 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
     document = before.document
     if not may_exist(document, before.observed):
         return None
-    for earlier in (document, *attempts_of(document, before.observed).versions):
+    failed_executions = attempts_of(document, before.observed).versions
+    for earlier in (document, *failed_executions):
         is_replaced = "teardown" in earlier.spec and teardown_inputs(earlier.spec) != teardown_inputs(unit.spec)
         if not is_replaced or have_claims(earlier.spec, unit.spec):
             continue
@@ -117,15 +124,17 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
 
 def may_have_owner(teardown: Teardown) -> bool:
     """Return whether `owner_of` is worth a fetch of the declared environments."""
-    spec = teardown.unit.document.spec
+    if teardown.unit.outputs:
+        return True
     # A name that only the teardown reads does not show that the command created separate resources.
-    reads_name_alone = teardown.reads("NYL_ENVIRONMENT") and not teardown.selects_by("NYL_ENVIRONMENT", spec)
-    return bool(teardown.unit.outputs) or reads_name_alone or lacks_own_name(teardown)
+    if teardown.reads("NYL_ENVIRONMENT") and not teardown.reads_in_both_steps("NYL_ENVIRONMENT"):
+        return True
+    return lacks_own_name(teardown)
 
 
 def owner_of(teardown: Teardown, declared: Iterable[DeployedScript]) -> UnitAddress | None:
     """Return the declared Command whose resources a preview's teardown would delete."""
-    return next((other.address for other in declared if _deletes_resources_of(other, teardown)), None)
+    return next((other.address for other in declared if _would_delete_resources_of(teardown, other)), None)
 
 
 def may_be_own(teardown: Teardown) -> bool:
@@ -138,7 +147,9 @@ def may_be_own(teardown: Teardown) -> bool:
         return False
     env = spec.get("env") or {}
     patterns = ("NYL_ENVIRONMENT", *env.get("passthrough", ()), *env.get("optional", ()))
-    lines = (*arguments(spec["command"]), *teardown_step(spec)[0], *teardown.command_lines, *teardown.teardown_lines)
+    command_arguments = arguments(spec["command"])
+    teardown_arguments, _is_idempotent = teardown_step(spec)
+    lines = (*command_arguments, *teardown_arguments, *teardown.command_lines, *teardown.teardown_lines)
     words = {word for line in lines for word in re.findall(r"\w+", line)}
     return any(fnmatchcase(word, pattern) for word in words for pattern in patterns)
 
@@ -174,11 +185,13 @@ def lacks_own_name(teardown: Teardown) -> bool:
     """Return whether the preview's name occurs neither in a teardown's step nor in anything that the step reads."""
     document = teardown.unit.document
     spec = document.resolved_spec
-    variables = (spec.get("env") or {}).get("values") or {}
-    carried = {**variables, "NYL_INPUTS": spec.get("values"), "NYL_RECEIPT": teardown.unit.outputs}
-    read = [value for variable, value in carried.items() if teardown.reads(variable)]
-    received = f"{teardown_text({'teardown': spec.get('teardown')})} {read}"
-    return not (_has_name(received, document.unit.environment) or teardown.reads("NYL_ENVIRONMENT"))
+    env = spec.get("env") or {}
+    variables = env.get("values") or {}
+    content_by_variable = {**variables, "NYL_INPUTS": spec.get("values"), "NYL_RECEIPT": teardown.unit.outputs}
+    read_content = [content for variable, content in content_by_variable.items() if teardown.reads(variable)]
+    step_text = teardown_text({"teardown": spec.get("teardown")})
+    has_name = _has_name(f"{step_text} {read_content}", document.unit.environment)
+    return not has_name and not teardown.reads("NYL_ENVIRONMENT")
 
 
 def _has_name(text: str, preview: str) -> bool:
@@ -187,7 +200,7 @@ def _has_name(text: str, preview: str) -> bool:
     return re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", text, re.IGNORECASE) is not None
 
 
-def _deletes_resources_of(other: DeployedScript, teardown: Teardown) -> bool:
+def _would_delete_resources_of(teardown: Teardown, other: DeployedScript) -> bool:
     own = teardown.unit.document
     # Only an equal teardown is known to name the same resources.
     if teardown_inputs(own.resolved_spec) != teardown_inputs(other.document.resolved_spec):
@@ -213,16 +226,19 @@ def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
     return bool(teardown.unit.outputs) and teardown.reads("NYL_RECEIPT")
 
 
-def _may_declare_other_resources(execution: DesiredUnit, recorded: DesiredUnit) -> bool:
-    if execution.spec["teardown"] != recorded.spec.get("teardown") or _claims_more(execution, recorded):
+def _may_declare_other_resources(failed: DesiredUnit, recorded: DesiredUnit) -> bool:
+    if failed.spec["teardown"] != recorded.spec.get("teardown") or _adds_claims(failed, recorded):
         return True
-    has_other_inputs = teardown_inputs(execution.resolved_spec) != teardown_inputs(recorded.resolved_spec)
-    return has_other_inputs and not _has_same_claims(execution, recorded)
+    has_other_inputs = teardown_inputs(failed.resolved_spec) != teardown_inputs(recorded.resolved_spec)
+    return has_other_inputs and not _has_same_claims(failed, recorded)
 
 
-def _claims_more(one: DesiredUnit, other: DesiredUnit) -> bool:
-    return have_claims(one.spec, other.spec) and not set(one.spec["claims"]) <= set(other.spec["claims"])
+def _adds_claims(failed: DesiredUnit, recorded: DesiredUnit) -> bool:
+    if not have_claims(failed.spec, recorded.spec):
+        return False
+    added = set(failed.spec["claims"]) - set(recorded.spec["claims"])
+    return bool(added)
 
 
-def _has_same_claims(one: DesiredUnit, other: DesiredUnit) -> bool:
-    return "claims" in one.spec and set(one.spec["claims"]) == set(other.spec.get("claims", ()))
+def _has_same_claims(failed: DesiredUnit, recorded: DesiredUnit) -> bool:
+    return "claims" in failed.spec and set(failed.spec["claims"]) == set(recorded.spec.get("claims", ()))

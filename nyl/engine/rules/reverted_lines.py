@@ -19,9 +19,9 @@ from nyl.core.canonical import canonical_json
 from nyl.core.pointers import field_path, join
 from nyl.engine.rules.ancestry import UnitVersion
 
-Change = tuple[UnitVersion, UnitVersion]
+_BeforeAndAfter = tuple[UnitVersion, UnitVersion]
 """A unit before and after one commit."""
-Lines = Callable[[UnitVersion], list[bytes]]
+_ReadLines = Callable[[UnitVersion], list[bytes]]
 """Returns the lines that one file or field has in a version."""
 _FileKey = tuple[str, str]
 
@@ -31,8 +31,8 @@ class Changes(Struct, frozen=True):
 
     deployed: UnitVersion
     source: UnitVersion
-    pending: Sequence[Change]
-    later: Change
+    pending: Sequence[_BeforeAndAfter]
+    later: _BeforeAndAfter
 
 
 class _Edit(Struct, frozen=True):
@@ -43,7 +43,7 @@ class _Edit(Struct, frozen=True):
     def between(cls, before: Sequence[bytes], after: Sequence[bytes]) -> "_Edit":
         old = Counter(before)
         new = Counter(after)
-        return cls(old - new, new - old)
+        return cls(removed=old - new, added=new - old)
 
     def shared_with(self, other: "_Edit") -> "_Edit":
         return _Edit(self.removed & other.removed, self.added & other.added)
@@ -73,14 +73,15 @@ class _Hunk(Struct, frozen=True):
 def reverted_lines(changes: Changes, read: Callable[[str], bytes]) -> tuple[str, ...]:
     """Return the files and fields in which the later change undoes a pending one. `read` returns a file's content."""
     before, after = changes.later
-    parts: list[tuple[str, Lines]] = [
-        (key[1], partial(_file_lines, read, key, former)) for key, former in _edited_files(changes)
-    ]
+    edited: list[tuple[str, _ReadLines]] = []
+    for key, former_key in _edited_files(changes):
+        _source_field, path = key
+        edited.append((path, partial(_file_lines, read, key, former_key)))
     old_fields = _fields(before.spec)
     for pointer, value in _fields(after.spec).items():
         if old_fields.get(pointer) != value:
-            parts.append((field_path(pointer, "spec"), partial(_field_lines, pointer)))
-    return tuple(dict.fromkeys(name for name, lines in parts if _is_reverted(changes, lines)))
+            edited.append((field_path(pointer, "spec"), partial(_field_lines, pointer)))
+    return tuple(dict.fromkeys(name for name, lines_in in edited if _is_reverted(changes, lines_in)))
 
 
 def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
@@ -90,24 +91,33 @@ def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
     for key in sorted({*before, *after}):
         if before.get(key) == after.get(key):
             continue
-        may_be_renamed = key not in source and key in before and key in after
-        for former in (key, *(source.keys() - before.keys() if may_be_renamed else ())):
-            if changes.deployed.files.get(former) != source.get(former):
-                yield key, former
+        former_keys = [key]
+        is_edited_in_place = key in before and key in after
+        if is_edited_in_place and key not in source:
+            former_keys.extend(source.keys() - before.keys())
+        for former_key in former_keys:
+            if changes.deployed.files.get(former_key) != source.get(former_key):
+                yield key, former_key
 
 
-def _is_reverted(changes: Changes, lines: Lines) -> bool:
-    before, after = map(lines, changes.later)
-    undone = _Edit.between(after, before)
-    edits = (_Edit.between(lines(old), lines(new)) for old, new in changes.pending)
-    if not any(edit == undone or edit.is_part_of(undone) or undone.is_part_of(edit) for edit in edits):
+def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
+    before, after = map(lines_in, changes.later)
+    undone = _Edit.between(before=after, after=before)
+    pending = (_Edit.between(lines_in(old), lines_in(new)) for old, new in changes.pending)
+    if not any(edit == undone or edit.is_part_of(undone) or undone.is_part_of(edit) for edit in pending):
         return False
+
     # The lines must be among those that the run deploys, and that the branch has lost since.
-    source = lines(changes.source)
-    return any(
-        deployed.may_be_undone_by(lost) and undone.overlaps(deployed.edit.shared_with(lost.edit))
-        for deployed, lost in product(_hunks(lines(changes.deployed), source), _hunks(after, source))
-    )
+    source = lines_in(changes.source)
+    hunks_to_deploy = _hunks(lines_in(changes.deployed), source)
+    lost_hunks = _hunks(after, source)
+    for to_deploy, lost in product(hunks_to_deploy, lost_hunks):
+        if not to_deploy.may_be_undone_by(lost):
+            continue
+        to_deploy_but_lost = to_deploy.edit.shared_with(lost.edit)
+        if undone.overlaps(to_deploy_but_lost):
+            return True
+    return False
 
 
 def _hunks(other: list[bytes], source: list[bytes]) -> Iterator[_Hunk]:
@@ -118,7 +128,10 @@ def _hunks(other: list[bytes], source: list[bytes]) -> Iterator[_Hunk]:
 
 def _file_lines(read: Callable[[str], bytes], key: _FileKey, former: _FileKey, version: UnitVersion) -> list[bytes]:
     file = version.files.get(key) or version.files.get(former)
-    return list(_lines(read(file[0]))) if file else []
+    if not file:
+        return []
+    digest, _is_executable = file
+    return list(_text_lines(read(digest)))
 
 
 def _field_lines(pointer: str, version: UnitVersion) -> list[bytes]:
@@ -138,11 +151,11 @@ def _value_lines(value: Any) -> Iterator[bytes]:
         for item in value:
             yield from _value_lines(item)
     elif isinstance(value, str):
-        yield from _lines(value.encode(errors="replace"))
+        yield from _text_lines(value.encode(errors="replace"))
     else:
         yield canonical_json(value)
 
 
-def _lines(content: bytes) -> Iterator[bytes]:
+def _text_lines(content: bytes) -> Iterator[bytes]:
     """Whitespace is ignored, because a formatter realigns the neighbours of a changed line."""
     return filter(None, (b" ".join(line.split()) for line in content.splitlines()))

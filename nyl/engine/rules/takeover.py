@@ -112,7 +112,7 @@ class ImportDecision(Struct, frozen=True):
     """Whether the unit's inputs have changed since the result was recorded."""
 
 
-_KEEPS_EVIDENCE = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
+_LEAVES_UNCERTAINTY = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
 """Outcomes that leave an uncertain unit uncertain, so that earlier checkpoints remain relevant."""
 
 
@@ -173,33 +173,35 @@ class Takeover(Struct, dict=True):
         entries = self._entries.pop(unit, ())
         if not entries:
             return None
-        entry, *earlier = entries
-        recorded = snapshot.observed.get(unit)
-        newer = self._is_outdated(entry)
-        decision = decide_import(entry, key, recorded, newer)
-        self._record(entry, decision)
-        if decision.fate in _KEEPS_EVIDENCE:
-            self._warn_late(earlier, key, recorded)
-        if entry.unit in self._unfinished and not newer:
-            self.recovered.add(entry.unit)
-        stored = snapshot.desired.get(unit)
-        entry = _without_start([each for each in entries if not self._is_outdated(each)] or entries, stored, recorded)
-        if not newer:
-            settled = self._imported_documents(entry, decision, stored, recorded)
+        newest, *earlier = entries
+        observed = snapshot.observed.get(unit)
+        is_outdated = self._is_outdated(newest)
+        decision = decide_import(newest, key, observed, newer=is_outdated)
+        self._note_for_report(newest, decision)
+        if decision.fate in _LEAVES_UNCERTAINTY:
+            self._warn_late(earlier, key, observed)
+        if newest.unit in self._unfinished and not is_outdated:
+            self.recovered.add(newest.unit)
+
+        desired = snapshot.desired.get(unit)
+        valid_entries = [each for each in entries if not self._is_outdated(each)]
+        entry = _entry_to_import(valid_entries or entries, desired, observed)
+        if not is_outdated:
+            documents = self._imported_documents(entry, decision, desired, observed)
         elif decision.fate is ImportOutcome.UNCERTAIN:
-            settled = self._contested_documents(entry, decision, stored, recorded)
+            documents = self._contested_documents(entry, decision, desired, observed)
         else:
-            settled = None
-        if settled is not None:
+            documents = None
+        if documents is not None:
             self.touched.add(unit)
             if entry.approval is not None and decision.fate is not ImportOutcome.DROPPED:
                 self.approvals[unit] = entry.approval
-        return settled
+        return documents
 
     def _is_outdated(self, entry: DeadRunEntry) -> bool:
         return entry.unit in self.newer.get(entry.run, ())
 
-    def _record(self, entry: DeadRunEntry, decision: ImportDecision) -> None:
+    def _note_for_report(self, entry: DeadRunEntry, decision: ImportDecision) -> None:
         lists = {
             ImportOutcome.IMPORTED: self.imported,
             ImportOutcome.UNCERTAIN: self.recovered,
@@ -215,13 +217,13 @@ class Takeover(Struct, dict=True):
         if decision.fate is ImportOutcome.LATE:
             self.warnings.append(_late_warning(self.environment, entry))
 
-    def _warn_late(self, earlier: Iterable[DeadRunEntry], key: str | None, recorded: ObservedUnit | None) -> None:
+    def _warn_late(self, earlier: Iterable[DeadRunEntry], key: str | None, observed: ObservedUnit | None) -> None:
         for entry in earlier:
-            if decide_import(entry, key, recorded, self._is_outdated(entry)).fate is ImportOutcome.LATE:
+            if decide_import(entry, key, observed, newer=self._is_outdated(entry)).fate is ImportOutcome.LATE:
                 self.warnings.append(_late_warning(self.environment, entry))
 
     def _imported_documents(
-        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, recorded: ObservedUnit | None
+        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments | None:
         document = _with_stored_hold(entry.document, desired)
         if decision.fate is ImportOutcome.DROPPED:
@@ -229,22 +231,21 @@ class Takeover(Struct, dict=True):
             created = document is not None and (desired is None or desired.unit.uid is None)
             return ImportedDocuments(document) if created else None
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
-            # Its attempts may follow another dead run's receipt, which the uncertain unit does not keep.
-            if document and document.attempts and without_void_attempts(document, recorded).attempts is None:
-                document = start_record(document, desired, recorded)
-            return ImportedDocuments(document, self._uncertain(entry, decision.reason, recorded))
+            if document and document.attempts and without_void_attempts(document, observed).attempts is None:
+                document = start_record(document, desired, observed)
+            return ImportedDocuments(document, self._uncertain(entry, decision.reason, observed))
         return ImportedDocuments(document, entry.checkpoint)
 
     def _contested_documents(
-        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, recorded: ObservedUnit | None
+        self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
         """Keep the remote's documents of a unit that has two results, and add the condition."""
         document = desired if desired is not None and desired.unit.uid else _with_stored_hold(entry.document, desired)
         executed = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
-        return ImportedDocuments(document, self._uncertain(executed, decision.reason, recorded))
+        return ImportedDocuments(document, self._uncertain(executed, decision.reason, observed))
 
-    def _uncertain(self, entry: DeadRunEntry, reason: str, recorded: ObservedUnit | None) -> Checkpoint | None:
-        identity = _identity(entry, recorded)
+    def _uncertain(self, entry: DeadRunEntry, reason: str, observed: ObservedUnit | None) -> Checkpoint | None:
+        identity = _identity(entry, observed)
         if identity is None or self.at is None:
             return None
         condition = Condition(
@@ -256,11 +257,10 @@ class Takeover(Struct, dict=True):
             work=entry.work,
             needs_operator=entry.is_local,
         )
-        # Keep the last receipt and the claims, because the resources that they describe may still exist.
-        receipt = recorded.receipt if recorded else None
-        teardown = entry.wait or (recorded.teardown if recorded else None)
-        claims = recorded.claims if recorded else {}
-        return Checkpoint(ObservedUnit(identity, receipt, condition, teardown, repair_of(recorded), claims=claims))
+        receipt = observed.receipt if observed else None
+        teardown = entry.wait or (observed.teardown if observed else None)
+        claims = observed.claims if observed else {}
+        return Checkpoint(ObservedUnit(identity, receipt, condition, teardown, repair_of(observed), claims=claims))
 
 
 def take_over(
@@ -281,7 +281,7 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
     for run in sort_runs(runs):
         ref = runs[run]
         for unit in sorted(ref.checkpoints.keys() | ref.record.executing.keys()):
-            entries[unit] = (_entry(unit, run, ref, run in broken), *entries.get(unit, ()))
+            entries[unit] = (_entry(unit, run, ref, is_broken=run in broken), *entries.get(unit, ()))
     return entries
 
 
@@ -315,7 +315,7 @@ def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit |
         return ImportDecision(ImportOutcome.UNCERTAIN, reason)
     if newer:
         return ImportDecision(ImportOutcome.DROPPED)
-    if entry.checkpoint is None and entry.document and entry.document.deletion and not is_permitted(entry.document):
+    if entry.checkpoint is None and _is_unpermitted_deletion(entry.document):
         return ImportDecision(ImportOutcome.DROPPED)  # the run only planned a teardown that it could not apply
     # With a start record but no result, the tool may have done all, some or none of its work.
     if entry.checkpoint is None:
@@ -332,7 +332,8 @@ def contradicts(checkpoint: Checkpoint | None, observed: ObservedUnit | None) ->
     if checkpoint.removed:
         return observed is not None
     condition = checkpoint.observed.condition
-    return checkpoint.effects and not (condition and condition.unstarted) and observed != checkpoint.observed
+    failed_before_effects = condition is not None and condition.unstarted
+    return checkpoint.effects and not failed_before_effects and observed != checkpoint.observed
 
 
 def runs_needed(runs: Mapping[str, RunRef], observed: Mapping[str, ObservedUnit | None]) -> frozenset[str]:
@@ -412,19 +413,24 @@ def _describe_result(entry: DeadRunEntry) -> str:
     return "the removal" if entry.checkpoint is not None and entry.checkpoint.removed else "an unfinished teardown"
 
 
-def _without_start(
-    entries: Sequence[DeadRunEntry], stored: DesiredUnit | None, recorded: ObservedUnit | None
+def _entry_to_import(
+    entries: Sequence[DeadRunEntry], desired: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DeadRunEntry:
     """Return the newest entry, with the document from before it if it failed before its first effect."""
-    entry, *earlier = entries
-    condition = entry.checkpoint.observed.condition if entry.checkpoint else None
-    if entry.document is None or condition is None or not condition.unstarted or entry.work is Work.TEARDOWN:
-        return entry
+    newest, *earlier = entries
+    condition = newest.checkpoint.observed.condition if newest.checkpoint else None
+    failed_before_effects = condition is not None and condition.unstarted
+    if newest.document is None or not failed_before_effects or newest.work is Work.TEARDOWN:
+        return newest
     if earlier:
-        previous = _without_start(earlier, stored, recorded)
-        stored = previous.document
-        recorded = previous.checkpoint.observed if previous.checkpoint else recorded
-    return replace(entry, document=without_start(entry.document, stored, recorded))
+        previous = _entry_to_import(earlier, desired, observed)
+        desired = previous.document
+        observed = previous.checkpoint.observed if previous.checkpoint else observed
+    return replace(newest, document=without_start(newest.document, desired, observed))
+
+
+def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
+    return document is not None and document.deletion is not None and not is_permitted(document)
 
 
 def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None) -> DesiredUnit | None:
@@ -433,25 +439,39 @@ def _with_stored_hold(document: DesiredUnit | None, desired: DesiredUnit | None)
     return replace(document, lifecycle=LifecycleState.HELD, hold=desired.hold, deletion=desired.deletion)
 
 
-def _identity(entry: DeadRunEntry, recorded: ObservedUnit | None) -> UnitIdentity | None:
+def _identity(entry: DeadRunEntry, observed: ObservedUnit | None) -> UnitIdentity | None:
     if entry.document is not None:
         return entry.document.unit
-    return recorded.unit if recorded else None
+    return observed.unit if observed else None
 
 
-def _entry(unit: str, run: str, ref: RunRef, broken: bool) -> DeadRunEntry:
-    executing = ref.record.executing.get(unit)
+def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry:
+    executing_key = ref.record.executing.get(unit)
     document = ref.desired.get(unit)
-    known = ref.checkpoints.get(unit)
-    checkpoint, wait = (known, None) if executing is None else (None, known.observed.teardown if known else None)
+    checkpoint = ref.checkpoints.get(unit)
+    wait = None
+    if executing_key is not None and checkpoint is not None:
+        wait = checkpoint.observed.teardown
+        checkpoint = None
     if document is not None and checkpoint is not None and checkpoint.is_unstarted_teardown:
         document = mark_pending(document)
-    key = executing or (document.execution_key if document else "")
-    ended = DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
-    approval = ref.record.approvals.get(unit)
     return DeadRunEntry(
-        unit, run, DeadRunCause.BROKEN if broken else ended, key, document, checkpoint, approval, wait, ref.record.local
+        unit=unit,
+        run=run,
+        ending=_ending(ref, is_broken=is_broken),
+        key=executing_key or (document.execution_key if document else ""),
+        document=document,
+        checkpoint=checkpoint,
+        approval=ref.record.approvals.get(unit),
+        wait=wait,
+        is_local=ref.record.local,
     )
+
+
+def _ending(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
+    if is_broken:
+        return DeadRunCause.BROKEN
+    return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
 
 
 def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:

@@ -207,35 +207,37 @@ def decide_teardown(
         return TeardownDecision(TeardownStatus.HAS_PRODUCERS, reason, facts.protects)
     # Retaining or releasing destroys nothing, so it needs no --allow-teardown.
     if facts.effect is not LeavingEffect.TEARDOWN:
-        if facts.review.stop is not None:
-            return _unapproved(facts.review.stop)
-        status = TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
-        return _behind(facts) or TeardownDecision(status)
-    if stuck := _decide_condition(facts) or _unrequested(facts) or _needed(facts):
-        return stuck
+        return _decide_without_teardown(facts)
+    obstacle = _needs_recovery(facts) or _needs_request(facts) or _used_by_retained_unit(facts)
+    if obstacle:
+        return obstacle
+
     document = facts.document
-    subject = _subject(facts)
-    missing = missing_approval(subject, approval, _need_of_approval(facts)) if needs_approvals else None
-    grant = GrantedOptions(
-        approval=missing is not None,
-        teardown=not is_permitted(document),
+    subject = _approval_subject(facts)
+    approval_missing = missing_approval(subject, approval, _need_of_approval(facts)) if needs_approvals else None
+    # A mistyped selector removes units too, so a change to the source alone never starts a teardown.
+    needs_allow_teardown = not is_permitted(document)
+    needed_options = GrantedOptions(
+        approval=approval_missing is not None,
+        teardown=needs_allow_teardown,
         has_plan=facts.has_plan or facts.replanned is not None,
         inputs=incarnation_digest(document),
     )
     if stop := facts.review.stop:
-        return replace(_unapproved(stop), grant=grant if stop.lifted_by else None)
-    # A mistyped selector removes units too, so a change to the source alone never starts a teardown.
-    if grant.teardown and not allow_teardown:
-        decision = _waiting(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, missing.text if missing else "")
-    elif document.readiness and not (allow_incomplete or is_in_progress(document)):
+        return replace(_unapproved(stop), grant=needed_options if stop.lifted_by else None)
+    may_be_incomplete = allow_incomplete or is_in_progress(document)
+    if needs_allow_teardown and not allow_teardown:
+        reason = approval_missing.text if approval_missing else ""
+        decision = _waiting(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, reason)
+    elif document.readiness and not may_be_incomplete:
         decision = _unready(document)
-    elif missing is not None:
-        decision = _unapproved(missing)
+    elif approval_missing is not None:
+        decision = _unapproved(approval_missing)
     else:
         given = approval if approval_covers(subject, approval) else None
         reason = Clauses(_waiting_reason(facts), _declared_again(facts))
         decision = _behind(facts) or TeardownDecision(TeardownStatus.READY, reason, approval=given)
-    return replace(decision, limit=facts.review.limit, grant=grant)
+    return replace(decision, limit=facts.review.limit, grant=needed_options)
 
 
 def how_to_keep(document: DesiredUnit) -> str:
@@ -299,18 +301,21 @@ def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: L
     if document.unit.uid is None:
         return _without_incarnation(document, wish)
     lifecycle = LifecycleState.HELD if document.lifecycle is LifecycleState.HELD else LifecycleState.DELETING
-    return replace(document, lifecycle=lifecycle, deletion=_deletion(document, wish, effect))
+    return replace(document, lifecycle=lifecycle, deletion=_requested_deletion(document, wish, effect))
 
 
 def is_owned(document: DesiredUnit) -> bool:
     """Return whether a document records the unit as part of the ownership set."""
     hold = document.hold
     deletion = document.deletion
-    if document.lifecycle is LifecycleState.RETAINED or (hold and hold.before is LifecycleState.RETAINED):
+    is_held_tombstone = hold is not None and hold.before is LifecycleState.RETAINED
+    if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
         return False
     if hold is not None and hold.pending is not None and hold.pending.deletion is DeletionReason.OMISSION:
         return False
-    return deletion is None or deletion.reason is DeletionReason.REPLACE or deletion.hold
+    if deletion is None:
+        return True
+    return deletion.reason is DeletionReason.REPLACE or deletion.hold
 
 
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:
@@ -343,7 +348,14 @@ def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple
     return tuple(sorted(named - recorded.keys()))
 
 
-def _subject(facts: TeardownFacts) -> ApprovalSubject:
+def _decide_without_teardown(facts: TeardownFacts) -> TeardownDecision:
+    if facts.review.stop is not None:
+        return _unapproved(facts.review.stop)
+    status = TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
+    return _behind(facts) or TeardownDecision(status)
+
+
+def _approval_subject(facts: TeardownFacts) -> ApprovalSubject:
     document = facts.document
     policy = effective_policy(facts.policy, facts.observed)
     is_repaired = repair_of(facts.observed) is not None
@@ -354,7 +366,7 @@ def _unapproved(stop: Stop) -> TeardownDecision:
     return TeardownDecision(TeardownStatus.UNAPPROVED, stop.text, cause=stop.cause)
 
 
-def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
+def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
     if successor := successor_of(facts.document):
         reason = f"{successor} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
@@ -366,7 +378,7 @@ def _unrequested(facts: TeardownFacts) -> TeardownDecision | None:
     return None
 
 
-def _needed(facts: TeardownFacts) -> TeardownDecision | None:
+def _used_by_retained_unit(facts: TeardownFacts) -> TeardownDecision | None:
     if not facts.needed_by or is_in_progress(facts.document):
         return None
     return _used_by([Dependent(name) for name in facts.needed_by])
@@ -394,20 +406,22 @@ def _waiting(facts: TeardownFacts) -> TeardownDecision | None:
     return TeardownDecision(TeardownStatus.WAITING, f"waits for the teardown of {named}", facts.waiting)
 
 
-def _decide_condition(facts: TeardownFacts) -> TeardownDecision | None:
+def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
     """Return a decision if the unit's condition requires an operator."""
     condition = facts.observed.condition if facts.observed else None
     if condition is None:
         return None
+    has_failed = condition.state is ConditionState.FAILED
     if condition.work is Work.EXECUTION:
-        requested = facts.document.deletion is not None and facts.document.deletion.requested is not None
-        if condition.state is ConditionState.FAILED or requested or facts.recovery is RecoveryPolicy.CONVERGE:
+        if has_failed:
+            return None
+        is_requested = facts.document.deletion is not None and facts.document.deletion.requested is not None
+        if is_requested or facts.recovery is RecoveryPolicy.CONVERGE:
             return None
         return TeardownDecision(TeardownStatus.UNCERTAIN, condition.reason)
     if condition.retryable or facts.teardown_recovery is RecoveryPolicy.CONVERGE:
         return None
-    failed = condition.state is ConditionState.FAILED
-    return TeardownDecision(TeardownStatus.FAILED if failed else TeardownStatus.UNCERTAIN, condition.reason)
+    return TeardownDecision(TeardownStatus.FAILED if has_failed else TeardownStatus.UNCERTAIN, condition.reason)
 
 
 def _need_of_approval(facts: TeardownFacts) -> Stop | None:
@@ -448,17 +462,23 @@ def _without_incarnation(document: DesiredUnit, wish: TeardownIntent) -> Desired
     return replace(document, lifecycle=LifecycleState.HELD, hold=Hold(request.by, request.at, request.reason))
 
 
-def _deletion(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> Deletion:
+def _requested_deletion(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> Deletion:
     previous = document.deletion
     owned = is_owned(document)
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
-    hold = (wish.everything and (owned or kind_changed)) or wish.hold or (previous is not None and previous.hold)
+    is_declared = owned or kind_changed
+    had_hold = previous is not None and previous.hold
+    hold = (wish.everything and is_declared) or wish.hold or had_hold
+
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:
-        before = None if hold and not previous.hold else previous.requested
-        request = replace(before or wish.requested, confirm_removed=_confirmed(wish.requested, previous.requested))
+        adds_hold = hold and not had_hold
+        request = previous.requested
+        if request is None or adds_hold:
+            request = wish.requested
+        request = replace(request, confirm_removed=_confirmed(wish.requested, previous.requested))
         return replace(previous, requested=request, hold=hold)
-    keeps = wish.everything and effect is not LeavingEffect.TEARDOWN
-    intent = DeletionIntent.RETAIN if keeps else DeletionIntent.TEARDOWN
+    keeps_resources = wish.everything and effect is not LeavingEffect.TEARDOWN
+    intent = DeletionIntent.RETAIN if keeps_resources else DeletionIntent.TEARDOWN
     return Deletion(_deletion_reason(wish, owned=owned), intent, requested=wish.requested, hold=hold)
 
 

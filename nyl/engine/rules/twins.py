@@ -16,7 +16,12 @@ from nyl.engine.rules.claims import named_claims, shared_resource
 from nyl.project.units import UnitAddress
 from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
 
-_MESSAGE = re.compile(r"(?<!\$\()(?<!`)\b(?:echo|printf)\b[^|\n]*?(?:;|&&|\|\||\|\s*(?:tee|logger)\b|$)", re.MULTILINE)
+_MESSAGE = re.compile(
+    r"(?<!\$\()(?<!`)"  # not at the start of a command substitution, as in `drop $(printf db_%s $NYL_UNIT)`
+    r"\b(?:echo|printf)\b[^|\n]*?"  # the program and its arguments
+    r"(?:;|&&|\|\||\|\s*(?:tee|logger)\b|$)",  # the statement's end, or a pipe to a log but not to another program
+    re.MULTILINE,
+)
 """A shell statement whose output only goes to a log. A name in such a message selects no resource."""
 
 
@@ -27,7 +32,12 @@ def has_same_teardown(leaving: DesiredUnit, address: UnitAddress, spec: Data, de
     """
     if have_claims(leaving.spec, spec):
         return not are_separate(leaving.spec, spec)
-    same_reference = partial(_may_be_same_producer, leaving.unit.environment, address, declared)
+    same_reference = partial(
+        _may_read_same_value,
+        old_environment=leaving.unit.environment,
+        new_environment=address.environment,
+        declared=declared,
+    )
     has_equal_inputs = _equal(teardown_inputs(leaving.spec), teardown_inputs(spec), same_reference)
     return has_equal_inputs and not reads_own_name(leaving, address)
 
@@ -91,11 +101,14 @@ def _equal(old: Any, new: Any, same_reference: Callable[[Data, Data], bool]) -> 
     return bool(old == new)
 
 
-def _may_be_same_producer(environment: str, twin: UnitAddress, declared: Set[str], old: Data, new: Data) -> bool:
+def _may_read_same_value(
+    old: Data, new: Data, *, old_environment: str, new_environment: str | None, declared: Set[str]
+) -> bool:
     """Compare two references. A producer that is no longer declared may have been renamed or moved too."""
     if any(old.get(field) != new.get(field) for field in ("output", "artifact", "pointer")):
         return False
-    before = UnitAddress(old["unit"], old.get("environment", environment))
-    after = UnitAddress(new["unit"], new.get("environment", twin.environment))
-    has_left = before.environment == environment and before.unit not in declared
-    return old == new or before == after or has_left
+    old_producer = UnitAddress(old["unit"], old.get("environment", old_environment))
+    new_producer = UnitAddress(new["unit"], new.get("environment", new_environment))
+    if old == new or old_producer == new_producer:
+        return True
+    return old_producer.environment == old_environment and old_producer.unit not in declared

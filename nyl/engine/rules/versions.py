@@ -41,6 +41,10 @@ class CommitResult(Struct, frozen=True):
         """Whether the result is `fail`."""
         return self.attestation.result is AttestationResult.FAIL
 
+    def is_newer_than(self, other: "CommitResult") -> bool:
+        """Return whether this result was recorded after another."""
+        return self.position < other.position
+
 
 class FailedAttestation(Struct, frozen=True):
     """A `fail` that still applies. `scope` is a unit name or `environment`, and `commit` is the tested commit."""
@@ -114,26 +118,34 @@ def standing_failure(
     for result in results:
         if result.commit == commit:
             return result if result.failed else None
-        if not result.failed and result.attestation == stored and not contains(commit, result.commit):
+        is_stored_pass = not result.failed and result.attestation == stored
+        if is_stored_pass and not contains(commit, result.commit):
             return None
         newest.setdefault(result.commit, result)
     passes = [result for result in newest.values() if not result.failed]
-    kept = next((fix for fix in passes if fix.attestation == stored), None)
-    for failure in islice((result for result in newest.values() if result.failed), _COMPARED_FAILURES):
-        if contains(commit, failure.commit):
-            fixes = (fix for fix in passes if contains(fix.commit, failure.commit))
-        elif position is not None and failure.position >= position and not contains(failure.commit, commit):
-            # A rebase or squash removes the failed commit from the history, so only the order of deployment remains.
-            fixes = (fix for fix in passes if fix.position < failure.position)
-        else:
+    failures = [result for result in newest.values() if result.failed]
+    stored_pass = next((result for result in passes if result.attestation == stored), None)
+    for failure in failures[:_COMPARED_FAILURES]:
+        if not _inherits(commit, position, failure, passes, contains):
             continue
-        if any(contains(commit, fix.commit) for fix in fixes):
-            continue
-        # The inputs must differ, because a test without `dependsOn` keeps its pass when the bad change returns.
-        is_replaced = kept is not None and kept.position < failure.position and differ(kept, failure)
-        if not is_replaced:
+        if stored_pass is None or not stored_pass.is_newer_than(failure):
+            return failure
+        if not differ(stored_pass, failure):
             return failure
     return None
+
+
+def _inherits(
+    commit: str, position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
+) -> bool:
+    failed_before_deployment = position is not None and failure.position >= position
+    if contains(commit, failure.commit):
+        later_passes = (each for each in passes if contains(each.commit, failure.commit))
+    elif failed_before_deployment and not contains(failure.commit, commit):
+        later_passes = (each for each in passes if each.is_newer_than(failure))
+    else:
+        return False
+    return not any(contains(commit, each.commit) for each in later_passes)
 
 
 def open_results(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
@@ -149,10 +161,15 @@ def open_results(commit: str, results: Iterable[CommitResult], contains: Contain
     failures = [result for result in newest.values() if result.failed]
     if not failures:
         return []
-    fix = next((result for result in newest.values() if not result.failed and contains(commit, result.commit)), None)
-    unfixed = (failure for failure in failures if not (fix and contains(fix.commit, failure.commit)))
-    kept = list(islice(unfixed, _COMPARED_FAILURES))
-    return sorted([*kept, fix], key=lambda result: result.position) if kept and fix else kept
+    passes = (result for result in newest.values() if not result.failed)
+    last_pass = next((result for result in passes if contains(commit, result.commit)), None)
+    if last_pass is None:
+        return failures[:_COMPARED_FAILURES]
+    unfixed = (failure for failure in failures if not contains(last_pass.commit, failure.commit))
+    open_failures = list(islice(unfixed, _COMPARED_FAILURES))
+    if not open_failures:
+        return []
+    return sorted([*open_failures, last_pass], key=lambda result: result.position)
 
 
 def is_record_of(path: PromotionPath, record: PromotionRecord, declared: Collection[str]) -> bool:
@@ -186,7 +203,7 @@ def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: 
 
 
 def _rejected_after(
-    record: PromotionRecord, left: Version, rejected: Iterable[RejectedVersion]
+    record: PromotionRecord, replaced: Version, rejected: Iterable[RejectedVersion]
 ) -> tuple[RejectedVersion, ...]:
     """Accept the version that a record promotes and, if it is a rollback, reject the one that it leaves.
 
@@ -195,10 +212,11 @@ def _rejected_after(
     """
     promoted = Version.of(record)
     remaining = tuple(each for each in rejected if not _rejects(each, promoted))
-    if not record.rollback or left == promoted:
+    if not record.rollback or replaced == promoted:
         return remaining
-    values = left.values_digest if left.commit == promoted.commit else None
-    return (RejectedVersion(left.commit, record.sequence, record.requested.get("reason", ""), values), *remaining)
+    values = replaced.values_digest if replaced.commit == promoted.commit else None
+    reason = record.requested.get("reason", "")
+    return (RejectedVersion(replaced.commit, record.sequence, reason, values), *remaining)
 
 
 def rejecting_rollback(version: Version, summary: RollbackSummary) -> RejectedVersion | None:
@@ -213,13 +231,15 @@ def _rejects(rejected: RejectedVersion, version: Version) -> bool:
 def is_overridden(rejection: Rejection, record: PromotionRecord) -> bool:
     """Return whether a promotion accepted this very rejection. A later one requires another override."""
     if isinstance(rejection, FailedAttestation):
-        failure = (rejection.scope, rejection.name, rejection.at)
-        ignored = any((entry.scope, entry.name) == failure[:2] for entry in record.ignored_attestations)
-        return ignored and any((entry.scope, entry.name, entry.at) == failure for entry in record.evidence.attestations)
-    return isinstance(rejection, RolledBack) and any(
-        (entry.environment, entry.sequence) == (rejection.environment, rejection.sequence)
-        for entry in record.overridden_rejections
-    )
+        attestation = (rejection.scope, rejection.name)
+        if not any((entry.scope, entry.name) == attestation for entry in record.ignored_attestations):
+            return False
+        seen = record.evidence.attestations
+        return any((entry.scope, entry.name) == attestation and entry.at == rejection.at for entry in seen)
+    if isinstance(rejection, RolledBack):
+        rollback = (rejection.environment, rejection.sequence)
+        return any((entry.environment, entry.sequence) == rollback for entry in record.overridden_rejections)
+    return False  # a record never covers an `UnreadableStage`
 
 
 def goes_back(commit: str, promoted: str, contains: Contains, default_tips: Callable[[], Iterable[str]]) -> bool | None:
@@ -239,8 +259,8 @@ def goes_back(commit: str, promoted: str, contains: Contains, default_tips: Call
 
 def changes(before: Mapping[object, object], after: Mapping[object, object]) -> frozenset[Change]:
     """Return the entries that differ. None stands for an absent one."""
-    pairs = ((key, before.get(key), after.get(key)) for key in {*before, *after})
-    return frozenset(change for change in pairs if change[1] != change[2])
+    entries = ((key, before.get(key), after.get(key)) for key in {*before, *after})
+    return frozenset((key, old, new) for key, old, new in entries if old != new)
 
 
 def reverts(earlier: Set[Change], later: Set[Change]) -> bool:

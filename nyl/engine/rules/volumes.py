@@ -35,7 +35,9 @@ class VolumeGuard(Enum):
         """Return the changes that need the digest."""
         if self is VolumeGuard.NONE:
             return []
-        return [each for each in changes if each.volume and (self is VolumeGuard.ALL or not each.volume.is_protected)]
+        if self is VolumeGuard.ALL:
+            return [change for change in changes if change.volume]
+        return [change for change in changes if change.volume and not change.volume.is_protected]
 
 
 def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_rollback: bool) -> VolumeGuard:
@@ -50,10 +52,10 @@ def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_ro
 
 def deploys_promoted_rollback(records: Collection[PromotionRecord], source_path: str | None, applied: int) -> bool:
     """Return whether a run deploys a promoted rollback. `applied` is the newest sequence that earlier runs used."""
-    released = max((each.sequence for each in records if not each.rollback), default=0)
-    # Older values can remove a volume too. They count until they have run and another path has promoted a release.
-    settled = min(applied, released)
-    return any(each.path == source_path or each.sequence > settled for each in records if each.rollback)
+    last_ordinary = max((each.sequence for each in records if not each.rollback), default=0)
+    ended_up_to = min(applied, last_ordinary)
+    rollbacks = [each for each in records if each.rollback]
+    return any(each.path == source_path or each.sequence > ended_up_to for each in rollbacks)
 
 
 def loss_text(changes: Sequence[ResourceChange]) -> str:
