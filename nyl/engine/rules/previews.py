@@ -1,8 +1,20 @@
 """Decide which teardowns delete the resources of a preview's Command, and only those.
 
-No operator cleans up after a preview, so its failed executions are torn down too. Its branch is unreviewed, so a
-Command may also turn out to manage the resources of a declared environment. Its `claims` settle that. Only a
-Command without claims is judged by the text of its steps.
+A Command, or "script", has two steps: `command` creates resources, and `teardown` deletes them. A preview's branch is
+unreviewed, so its Command may manage the resources of a declared environment, such as `dev`. If both `pr-7` and `dev`
+run `createdb shop`, removing the preview must not run `dropdb shop`. With `shop-$NYL_ENVIRONMENT` in both steps, it
+must. Claims settle this elsewhere. For a Command without claims, this module guesses from the steps' text.
+
+To remove a preview, `removal/preview_teardowns.py` handles each Command as follows:
+
+1. `versions_to_tear_down` lists its executions that may have created resources.
+2. It skips the teardown of an execution without claims in two cases:
+   * `owner_of` finds the same resources in a declared environment. `may_have_owner` is a cheap check before that.
+   * `may_be_foreign`: a failed push changed the teardown, and `lacks_own_name` finds no `pr-7` in the new one.
+3. If that would skip the recorded teardown although the resources `may_be_own`, it keeps the preview and asks the user.
+
+A "document" is a stored unit. Its `spec` may refer to other units' outputs, and its `resolved_spec` has their values.
+Its "teardown inputs" are the fields `teardown`, `values` and `env`.
 """
 
 import re
@@ -21,14 +33,14 @@ from nyl.units.commands.steps import arguments, teardown_step
 
 
 class TeardownVersion(Struct, frozen=True):
-    """A document whose teardown runs."""
+    """One teardown to run. If it fails without `must_succeed`, the removal only reports possible leftovers."""
 
     document: DesiredUnit
     must_succeed: bool = True
 
 
 class DeployedScript(Struct, frozen=True):
-    """A Command's documents, with the spec that it would be torn down with."""
+    """A Command in one environment: the document that it would be torn down with, and the results of its runs."""
 
     document: DesiredUnit
     observed: ObservedUnit | None
@@ -47,15 +59,16 @@ class DeployedScript(Struct, frozen=True):
 
 
 class Teardown(Struct, frozen=True):
-    """One version of a preview's Command, with the unit's receipt."""
+    """The text that shows which resources a preview's Command would delete: its spec, and its steps' files."""
 
     unit: DeployedScript
     command_lines: tuple[str, ...] = ()
-    """The lines of the command's files that may read a variable."""
+    """The lines that may read a variable, from the files that `command` uses, such as `./up.sh`."""
     teardown_lines: tuple[str, ...] = ()
+    """The same for `teardown`."""
 
     def reads(self, variable: str) -> bool:
-        """Return whether the teardown uses a variable, in its spec or in its files."""
+        """Return whether the teardown uses a variable, in its spec or its files, for more than a log message."""
         text = teardown_text(self._spec_with_files)
         return re.search(rf"\b{re.escape(variable)}\b", text) is not None
 
@@ -64,13 +77,18 @@ class Teardown(Struct, frozen=True):
         return both_steps_read(self._spec_with_files, variable)
 
     def selects_by(self, variable: str, other: Data) -> bool:
-        """Return whether a name can select other resources than those of the spec `other`. Both steps must use it."""
+        """Return whether a variable, such as NYL_UNIT, can give this Command other resources than the spec `other`.
+
+        The teardown must read it, and the command must depend on it too, through the variable or through a template.
+        """
+        # If the commands differ, a template may have written the name into them, as in `createdb pr-7`.
         if self.unit.document.spec.get("command") != other.get("command"):
             return self.reads(variable)
         return self.reads_in_both_steps(variable)
 
     @property
     def _spec_with_files(self) -> Data:
+        """The spec with the lines of each step's files added to that step. It is only searched, never run."""
         spec = self.unit.document.spec
         command = [spec.get("command"), *self.command_lines]
         teardown = [spec.get("teardown"), *self.teardown_lines]
@@ -80,10 +98,10 @@ class Teardown(Struct, frozen=True):
 def versions_to_tear_down(
     unit: DeployedScript, has_other_files: Callable[[DesiredUnit], bool]
 ) -> list[TeardownVersion]:
-    """Return a Command's recorded document and its failed executions, in the order of their teardowns.
+    """Return a Command's recorded document, then the failed executions that may have other resources, newest first.
 
-    The failed executions follow the recorded teardown, newest first. Their teardowns may fail, because their scripts
-    may be broken, and because they often delete the same resources again.
+    Failed executions are torn down too, because no operator cleans up after a preview. `has_other_files` returns
+    whether the steps' files differ between such an execution and the recorded document.
     """
     recorded = unit.document
     versions = [TeardownVersion(recorded)] if "teardown" in recorded.spec else []
@@ -92,18 +110,23 @@ def versions_to_tear_down(
         if "teardown" not in failed.spec:
             continue
         if _may_declare_other_resources(failed, recorded) or has_other_files(failed):
+            # Its script may be broken, and it often deletes the same resources again.
             versions.append(TeardownVersion(failed, must_succeed=False))
     return versions
 
 
 def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Diagnostic | None:
-    """Warn if a Command has succeeded with other teardown inputs than those of its earlier executions."""
+    """Warn after a deployment if a Command has succeeded as `unit`, with other teardown inputs than it had `before`.
+
+    The success makes nyl forget the earlier executions, so their teardowns never run.
+    """
     document = before.document
     if not may_exist(document, before.observed):
         return None
     failed_executions = attempts_of(document, before.observed).versions
     for earlier in (document, *failed_executions):
         is_replaced = "teardown" in earlier.spec and teardown_inputs(earlier.spec) != teardown_inputs(unit.spec)
+        # If both have claims, a dropped claim makes the preview run the old teardown before it deploys.
         if not is_replaced or have_claims(earlier.spec, unit.spec):
             continue
         commit = earlier.source_commit[:12]
@@ -123,7 +146,8 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
 
 
 def may_have_owner(teardown: Teardown) -> bool:
-    """Return whether `owner_of` is worth a fetch of the declared environments."""
+    """Return whether `owner_of` is worth calling. Its argument requires a fetch of every declared environment."""
+    # The outputs may turn out to equal those of a declared Command.
     if teardown.unit.outputs:
         return True
     # A name that only the teardown reads does not show that the command created separate resources.
@@ -133,19 +157,20 @@ def may_have_owner(teardown: Teardown) -> bool:
 
 
 def owner_of(teardown: Teardown, declared: Iterable[DeployedScript]) -> UnitAddress | None:
-    """Return the declared Command whose resources a preview's teardown would delete."""
+    """Return the Command of a declared environment whose resources a preview's teardown would delete, if any."""
     return next((other.address for other in declared if _would_delete_resources_of(teardown, other)), None)
 
 
 def may_be_own(teardown: Teardown) -> bool:
-    """Return whether a Command that looks shared mentions a variable that may differ in a preview.
+    """Return whether a Command whose teardown would be skipped mentions a variable that may differ in a preview.
 
-    The variable may be only a tag or a credential, so this is a reason to ask, and never a reason to delete.
+    The variable may be only a tag or a credential, so this is a reason to ask the user, and never a reason to delete.
     """
     spec = teardown.unit.document.resolved_spec
     if "teardown" not in spec:
         return False
     env = spec.get("env") or {}
+    # `passthrough` and `optional` list variables, or patterns such as `CI_*`, whose values come from the runner.
     patterns = ("NYL_ENVIRONMENT", *env.get("passthrough", ()), *env.get("optional", ()))
     command_arguments = arguments(spec["command"])
     teardown_arguments, _is_idempotent = teardown_step(spec)
@@ -155,7 +180,10 @@ def may_be_own(teardown: Teardown) -> bool:
 
 
 def adds_own_claim(corrected: DesiredUnit, recorded: DesiredUnit) -> bool:
-    """Return whether --source gives a Command its first claims, and one of them contains the preview's name."""
+    """Return whether a Command gets its first claims, and one of them contains the preview's name, as `db/pr-7` does.
+
+    `corrected` is the document that `nyl preview down --source` uses in place of the recorded one.
+    """
     if recorded.unit.kind != SCRIPT_KIND or "claims" in recorded.spec:
         return False
     return any(_has_name(claim, recorded.unit.environment) for claim in corrected.spec.get("claims", ()))
@@ -172,9 +200,9 @@ def may_be_foreign(failed: Teardown, recorded: DesiredUnit) -> bool:
 
 
 def selects_by_environment(spec: Data, other: Data) -> bool:
-    """Return whether equal teardowns in two environments delete separate resources, because they read its name.
+    """Return whether equal teardowns in two environments delete separate resources, because they read NYL_ENVIRONMENT.
 
-    The command must depend on the environment too, through the variable or through a template.
+    This is the rule of `Teardown.selects_by` for two specs without their files. Template checks use it too.
     """
     if spec.get("command") != other.get("command"):
         return teardown_reads(spec, "NYL_ENVIRONMENT")
@@ -187,14 +215,17 @@ def lacks_own_name(teardown: Teardown) -> bool:
     spec = document.resolved_spec
     env = spec.get("env") or {}
     variables = env.get("values") or {}
+    # NYL_INPUTS and NYL_RECEIPT point to the files in which the step receives the unit's `values` and its outputs.
     content_by_variable = {**variables, "NYL_INPUTS": spec.get("values"), "NYL_RECEIPT": teardown.unit.outputs}
     read_content = [content for variable, content in content_by_variable.items() if teardown.reads(variable)]
+    # Search only the step and what it reads. An unused variable with the preview's name selects no resource.
     step_text = teardown_text({"teardown": spec.get("teardown")})
     has_name = _has_name(f"{step_text} {read_content}", document.unit.environment)
     return not has_name and not teardown.reads("NYL_ENVIRONMENT")
 
 
 def _has_name(text: str, preview: str) -> bool:
+    """Return whether a text contains a preview's whole name: `shop-pr-7` has `pr-7`, but `shop-pr-70` does not."""
     # Databases and storage accounts forbid hyphens, so `pr-7` also appears as `pr_7` or `pr7`.
     name = r"[\W_]?".join(map(re.escape, preview.split("-")))
     return re.search(rf"(?<![a-z0-9]){name}(?![a-z0-9])", text, re.IGNORECASE) is not None
@@ -215,18 +246,21 @@ def _would_delete_resources_of(teardown: Teardown, other: DeployedScript) -> boo
 
 
 def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
-    """Return whether a teardown reads anything that differs from a declared Command's equal one."""
+    """Return whether a teardown reads anything that differs from a declared Command with equal teardown inputs."""
     own = teardown.unit.document
     if own.resolved_spec.get("workingDir") != declared.resolved_spec.get("workingDir"):
         return True
+    # Unlike the caller's `selects_by_environment`, this also searches the steps' files.
     if teardown.selects_by("NYL_ENVIRONMENT", declared.spec):
         return True
     if own.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):
         return True
+    # The caller has ruled out equal outputs, so a teardown that reads them gets other values.
     return bool(teardown.unit.outputs) and teardown.reads("NYL_RECEIPT")
 
 
 def _may_declare_other_resources(failed: DesiredUnit, recorded: DesiredUnit) -> bool:
+    """Return whether a failed execution's spec may cover resources that the recorded teardown would leave behind."""
     if failed.spec["teardown"] != recorded.spec.get("teardown") or _adds_claims(failed, recorded):
         return True
     has_other_inputs = teardown_inputs(failed.resolved_spec) != teardown_inputs(recorded.resolved_spec)

@@ -1,9 +1,20 @@
-"""Recognize a revert that restores no earlier version, because other commits edited the same file or field meanwhile.
+"""Recognize a revert line by line, even if other commits have edited the same file or field in between.
 
-Suppose that one commit changes a module's first line, the next changes its last line, and a third reverts the first.
-The result is a new version, but the third commit removes and adds the same lines that the first added and removed.
-Other edits shift lines, so positions are compared in the source commit. They distinguish the `enabled = true` of one
-resource from that of another.
+A run should not deploy a change that its branch has since reverted. Suppose that these commits edit a file:
+
+    deployed    size = 1    zone = a
+    source      size = 2    zone = a    a "pending" change: the run is about to deploy it
+                size = 2    zone = b
+    later       size = 1    zone = b    reverts the pending change
+
+The file now equals none of its earlier contents, so comparing whole files misses the revert. But the later commit
+removes and adds the same lines that the pending one added and removed.
+
+`reverted_lines` reads each file and spec field that the later commit edits as a list of lines. `_is_reverted` asks:
+
+1. Is the later edit the opposite of a pending one, wherever the lines are?
+2. Are they the very lines that the run would deploy? Their position distinguishes the `enabled = true` of one resource
+   from that of another. Other edits shift lines, so positions are always those in the source commit.
 """
 
 from collections import Counter
@@ -20,22 +31,27 @@ from nyl.core.pointers import field_path, join
 from nyl.engine.rules.ancestry import UnitVersion
 
 _BeforeAndAfter = tuple[UnitVersion, UnitVersion]
-"""A unit before and after one commit."""
+"""A unit's spec and files, before and after one commit."""
 _ReadLines = Callable[[UnitVersion], list[bytes]]
-"""Returns the lines that one file or field has in a version."""
+"""Returns the lines that one file or field has in a commit."""
 _FileKey = tuple[str, str]
+"""The spec's source field that a file comes from, or "", and the file's path."""
 
 
 class Changes(Struct, frozen=True):
-    """The changes that a run would deploy, and one that came after its source commit."""
+    """The changes to one unit that a run would deploy, and one that came after its source commit."""
 
     deployed: UnitVersion
     source: UnitVersion
     pending: Sequence[_BeforeAndAfter]
+    """The commits that lead from `deployed` to `source`."""
     later: _BeforeAndAfter
+    """The commit that may be a revert."""
 
 
 class _Edit(Struct, frozen=True):
+    """How often each line was removed or added. Order is ignored, so moving a line is no edit."""
+
     removed: Counter[bytes]
     added: Counter[bytes]
 
@@ -52,26 +68,30 @@ class _Edit(Struct, frozen=True):
         return bool(self.removed & other.removed or self.added & other.added)
 
     def is_part_of(self, other: "_Edit") -> bool:
-        """Only replacements count. Deleting one line of a new block changes that block again."""
+        """Return whether this edit replaces lines, and `other` makes at least the same replacement."""
+        # A mere addition or removal does not count. For example, shortening a new block does not revert it.
         is_replacement = bool(self.removed and self.added)
         return is_replacement and self.removed <= other.removed and self.added <= other.added
 
 
 class _Hunk(Struct, frozen=True):
-    """Adjacent lines of an edit. `start` and `end` are their position in the source commit."""
+    """Adjacent lines of an edit that leads from another commit to the source commit. They are `source[start:end]`."""
 
     edit: _Edit
     start: int
     end: int
 
     def may_be_undone_by(self, other: "_Hunk") -> bool:
-        """A removed resource or list item may be restored anywhere."""
+        """Return whether the hunks overlap or touch. A removed resource or list item may be restored anywhere."""
         is_removal = self.start == self.end
         return is_removal or (self.start <= other.end and other.start <= self.end)
 
 
 def reverted_lines(changes: Changes, read: Callable[[str], bytes]) -> tuple[str, ...]:
-    """Return the files and fields in which the later change undoes a pending one. `read` returns a file's content."""
+    """Return the files and fields, such as `main.tf` or `spec.size`, in which the later change undoes a pending one.
+
+    `read` returns the content of the file with a given digest.
+    """
     before, after = changes.later
     edited: list[tuple[str, _ReadLines]] = []
     for key, former_key in _edited_files(changes):
@@ -85,7 +105,10 @@ def reverted_lines(changes: Changes, read: Callable[[str], bytes]) -> tuple[str,
 
 
 def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
-    """Yield each file that the later commit edits, with each pending file that it is or may have been renamed from."""
+    """Yield each file that both the later commit and the run change, as its key and its key in the source commit.
+
+    A file that may have been renamed is yielded once for each possible former key.
+    """
     before, after = (version.files for version in changes.later)
     source = changes.source.files
     for key in sorted({*before, *after}):
@@ -93,6 +116,7 @@ def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
             continue
         former_keys = [key]
         is_edited_in_place = key in before and key in after
+        # A file that has appeared since the source commit may have been renamed from any that has disappeared.
         if is_edited_in_place and key not in source:
             former_keys.extend(source.keys() - before.keys())
         for former_key in former_keys:
@@ -101,9 +125,12 @@ def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
 
 
 def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
+    """Return whether the later commit undoes a pending change in one file or field."""
     before, after = map(lines_in, changes.later)
+    # Read backwards, a revert is the edit that it undoes.
     undone = _Edit.between(before=after, after=before)
     pending = (_Edit.between(lines_in(old), lines_in(new)) for old, new in changes.pending)
+    # The revert may be exact, include other edits, or be partial.
     if not any(edit == undone or edit.is_part_of(undone) or undone.is_part_of(edit) for edit in pending):
         return False
 
@@ -139,7 +166,7 @@ def _field_lines(pointer: str, version: UnitVersion) -> list[bytes]:
 
 
 def _fields(mapping: Mapping[str, Any], pointer: str = "") -> dict[str, Any]:
-    """Return the lists and scalars in nested mappings, by pointer."""
+    """Flatten nested mappings by JSON pointer: `{"variables": {"hosts": [1]}}` becomes `{"/variables/hosts": [1]}`."""
     fields: dict[str, Any] = {}
     for key, value in mapping.items():
         fields |= _fields(value, join(pointer, key)) if isinstance(value, Mapping) else {join(pointer, key): value}
@@ -157,5 +184,5 @@ def _value_lines(value: Any) -> Iterator[bytes]:
 
 
 def _text_lines(content: bytes) -> Iterator[bytes]:
-    """Whitespace is ignored, because a formatter realigns the neighbours of a changed line."""
+    """Yield the non-blank lines with single spaces, because a formatter realigns the neighbours of a changed line."""
     return filter(None, (b" ".join(line.split()) for line in content.splitlines()))

@@ -1,7 +1,14 @@
 """Import the results of dead runs into a new run.
 
-`decide_import` decides the outcome of one result, and `Takeover` applies it. A result that arrives after its unit was
-marked uncertain stays on an evidence ref, where `rules.evidence` lists it for `nyl recover`.
+Suppose that a run is killed after it has deployed `db`, and while it executes `app`. Its run ref has a checkpoint for
+`db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
+
+1. `take_over` creates a `Takeover`, with a `DeadRunEntry` for each unit in each dead run.
+2. The run calls `Takeover.settle` for each unit. Here, to "settle" a unit means to import its entries.
+3. That asks `decide_import` for the outcome, and returns the "documents", the unit's desired and observed records.
+
+A result that arrives after its unit was marked uncertain is not applied. It is kept as "evidence" on a separate Git
+ref, where `rules.evidence` lists it for `nyl recover`.
 
 See docs/operations/recovery.md.
 """
@@ -56,7 +63,7 @@ class DeadRunEntry(Struct, frozen=True):
     checkpoint: Checkpoint | None = None
     approval: Data | None = None
     wait: TeardownWait | None = None
-    """The last recorded progress of an unfinished teardown."""
+    """The last recorded progress of a teardown that has started and continues in a later run."""
     is_local: bool = False
     """Whether a --local run recorded it. No lease ordered it before or after the results on the remote."""
 
@@ -75,7 +82,7 @@ class DeadRunEntry(Struct, frozen=True):
 
     @property
     def waits_for_key(self) -> bool:
-        """Whether the import decision depends on the unit's current execution key."""
+        """Whether the import needs the unit's current key. New inputs supersede a success or a retryable failure."""
         if self.checkpoint is None or self.work is Work.TEARDOWN:
             return False
         condition = self.checkpoint.observed.condition
@@ -113,7 +120,7 @@ class ImportDecision(Struct, frozen=True):
 
 
 _LEAVES_UNCERTAINTY = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
-"""Outcomes that leave an uncertain unit uncertain, so that earlier checkpoints remain relevant."""
+"""Outcomes that leave an uncertain unit uncertain, so that a late result of an earlier run needs a warning."""
 
 
 class ImportedDocuments(Struct, frozen=True):
@@ -131,18 +138,19 @@ class Takeover(Struct, dict=True):
     runs: Mapping[str, RunRef] = {}
     """The dead runs."""
     breaks: tuple[Break, ...] = ()
+    """The records of operators who broke a run's lease."""
     newer: Mapping[str, frozenset[str]] = {}
-    """Run -> units whose state has changed since that run read it."""
+    """Run -> units whose state has changed since that run read it. Its entries for them are "outdated"."""
     imported: set[str] = field(default_factory=set)
     """Units whose receipt comes from a dead run."""
     recovered: set[str] = field(default_factory=set)
-    """Units that a dead run left uncertain, even if another dead run has since recovered them."""
+    """Units that a dead run left uncertain, even if a later one finished them. Reports list them under this name."""
     removed: set[str] = field(default_factory=set)
     """Units whose teardown a dead run completed."""
     incomplete: dict[str, str] = {}
     """Unit -> resources that its teardown may have left behind."""
     confirmed: dict[str, str] = {}
-    """Unit -> how its teardown wait ended."""
+    """Unit -> how its waiting teardown was confirmed to be complete."""
     touched: set[str] = field(default_factory=set)
     """Units whose state the import changes."""
     approvals: dict[str, Data] = {}
@@ -183,6 +191,8 @@ class Takeover(Struct, dict=True):
         if newest.unit in self._unfinished and not is_outdated:
             self.recovered.add(newest.unit)
 
+        # An outdated entry must leave no trace in the documents, so they come from the newest one that is not outdated.
+        # If all are outdated, the documents are needed only if a local result contradicts the remote one.
         desired = snapshot.desired.get(unit)
         valid_entries = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(valid_entries or entries, desired, observed)
@@ -231,6 +241,8 @@ class Takeover(Struct, dict=True):
             created = document is not None and (desired is None or desired.unit.uid is None)
             return ImportedDocuments(document) if created else None
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
+            # `attempts` describes the executions since one receipt, and is ignored as void with any other. That may be
+            # an earlier dead run's receipt, whereas the unit keeps its stored one. If so, rebuild the start record.
             if document and document.attempts and without_void_attempts(document, observed).attempts is None:
                 document = start_record(document, desired, observed)
             return ImportedDocuments(document, self._uncertain(entry, decision.reason, observed))
@@ -239,7 +251,7 @@ class Takeover(Struct, dict=True):
     def _contested_documents(
         self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
-        """Keep the remote's documents of a unit that has two results, and add the condition."""
+        """Keep the remote's documents of a unit that also has a result from a --local run, and make it uncertain."""
         document = desired if desired is not None and desired.unit.uid else _with_stored_hold(entry.document, desired)
         executed = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
         return ImportedDocuments(document, self._uncertain(executed, decision.reason, observed))
@@ -257,6 +269,7 @@ class Takeover(Struct, dict=True):
             work=entry.work,
             needs_operator=entry.is_local,
         )
+        # Keep the stored receipt and claims, because the resources that they describe may still exist.
         receipt = observed.receipt if observed else None
         teardown = entry.wait or (observed.teardown if observed else None)
         claims = observed.claims if observed else {}
@@ -292,7 +305,8 @@ def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
 
 
 def has_later_receipt(observed: ObservedUnit | None, run: str) -> bool:
-    """Return whether a unit was deployed after `run` started. Run IDs sort by their runners' clocks."""
+    """Return whether a unit was deployed after a --local run started."""
+    # No lease has ordered such a run, so this compares the run IDs, which sort by their runners' clocks.
     return observed is not None and observed.receipt is not None and observed.receipt.run > run
 
 
@@ -304,8 +318,8 @@ def reconciled_commits(runs: Mapping[str, RunRef]) -> list[str]:
 def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, newer: bool) -> ImportDecision:
     """Decide how to import an entry.
 
-    `key` is the unit's current execution key, or None if it is blocked, held or deselected. `newer` is true if
-    `recorded` has changed since the dead run read it.
+    `key` is the unit's current execution key, or None if it is blocked, held or deselected. `recorded` is its observed
+    state. `newer` is true if that has changed since the dead run read it, so that the entry is outdated.
     """
     # A dead run's result never replaces one that was recorded after the run read the state.
     if newer and _resolves_uncertainty(entry.checkpoint, recorded):
@@ -416,7 +430,10 @@ def _describe_result(entry: DeadRunEntry) -> str:
 def _entry_to_import(
     entries: Sequence[DeadRunEntry], desired: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DeadRunEntry:
-    """Return the newest entry, with the document from before it if it failed before its first effect."""
+    """Return the newest entry. An execution that failed before its first effect gets the unit's previous document.
+
+    That document is the stored one, or comes from the earlier entries, which may have failed in the same way.
+    """
     newest, *earlier = entries
     condition = newest.checkpoint.observed.condition if newest.checkpoint else None
     failed_before_effects = condition is not None and condition.unstarted
@@ -451,6 +468,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
     checkpoint = ref.checkpoints.get(unit)
     wait = None
     if executing_key is not None and checkpoint is not None:
+        # The run had started the unit again. Of the earlier result, only a teardown's progress still counts.
         wait = checkpoint.observed.teardown
         checkpoint = None
     if document is not None and checkpoint is not None and checkpoint.is_unstarted_teardown:
@@ -471,10 +489,12 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
 def _ending(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
     if is_broken:
         return DeadRunCause.BROKEN
+    # The cause is shown only for a unit that was still executing. A run that finished like that counts as cancelled.
     return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
 
 
 def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit | None) -> bool:
+    """Return whether a unit's execution or teardown is uncertain, and a checkpoint has a definite result for that."""
     condition = observed.condition if observed else None
     if checkpoint is None or not is_uncertain(observed) or is_uncertain(checkpoint.observed):
         return False

@@ -1,5 +1,15 @@
 """Decide whether teardowns may start and in which order, and record `nyl teardown` requests in desired documents.
 
+Suppose that `app` uses `db`, and a commit removes both. Each is now "leaving", and gets a `Deletion`, which ends in a
+teardown, in a tombstone, or with the unit `released`. `db` waits for its consumer, or "dependent", `app`.
+
+* `decide_teardown` returns the `TeardownStatus` of one leaving unit. `block_for_dependents` then adds the consumers
+  that stay.
+* `teardown_order` and `LeavingGraph` put consumers before their producers.
+* `with_teardown_request` records `nyl teardown` in a unit's "document", its desired state. `rejected_teardowns` finds
+  the requests that must not be recorded.
+* `protected_producers` and `needed_producers` keep `nyl teardown --all` from destroying what a retained unit uses.
+
 See docs/operations/teardown.md.
 """
 
@@ -52,21 +62,21 @@ class TeardownStatus(Enum):
     RETAIN = "retain"
     """Its document becomes a tombstone now."""
     RELEASE = "release"
-    """Its state is deleted and its resources are kept."""
+    """nyl forgets the unit, and its resources are kept."""
     UNPERMITTED = "unpermitted"
     """It waits for --allow-teardown."""
     UNREQUESTED = "unrequested"
-    """It has a successor, or is a script that never succeeded, and therefore waits for `nyl teardown --unit`."""
+    """It needs `nyl teardown --unit`: it is a Command that never succeeded, or a "successor" may use its resources."""
     HAS_PRODUCERS = "has-producers"
     """It keeps its resources, and stays in the state so that the units that it uses are not torn down."""
     BEHIND = "behind"
-    """It waits for the deleting units that depend on it."""
+    """It waits for its leaving consumers, which must go first."""
     WAITING = "waiting"
-    """A dependent's teardown has started and is waiting."""
+    """A consumer's teardown has started, and continues in a later run. It may wait for Argo CD, for example."""
     UNAPPROVED = "unapproved"
     """It waits for an approval."""
     UNREADY = "unready"
-    """The driver reported at resolution that the teardown could not complete."""
+    """It needs --allow-incomplete, because its driver has listed obstacles to a complete teardown in `readiness`."""
     HAS_DEPENDENTS = "has-dependents"
     """A remaining unit depends on it."""
     HELD = "held"
@@ -108,12 +118,13 @@ class TeardownDecision(Struct, frozen=True):
     others: tuple[str, ...] = ()
     approval: Consent | None = None
     limit: Permission | None = None
+    """What the teardown's plan may do, from `TeardownFacts.review`."""
     dependents: tuple[Dependent, ...] = ()
     """For HAS_DEPENDENTS, the values that `others` describes."""
     cause: Cause | None = None
     """Set if the status has several causes."""
     grant: GrantedOptions | None = None
-    """The options that the teardown needs, whatever else it waits for. None if no option can start it."""
+    """The options that a reconcile needs to start it, whatever else it waits for. None if no option can start it."""
 
     @property
     def stop(self) -> Stop | None:
@@ -124,23 +135,26 @@ class TeardownDecision(Struct, frozen=True):
 
 
 class TeardownFacts(Struct, frozen=True):
-    """The inputs of `decide_teardown`. `recovery` applies to executions."""
+    """The inputs of `decide_teardown`."""
 
     document: DesiredUnit
     observed: ObservedUnit | None
     effect: LeavingEffect
     teardown_recovery: RecoveryPolicy = RecoveryPolicy.MANUAL
+    """CONVERGE if its teardown is safe to repeat."""
     recovery: RecoveryPolicy = RecoveryPolicy.MANUAL
+    """CONVERGE if its execution is safe to repeat."""
     held: bool = False
     consumers: tuple[str, ...] = ()
-    """Dependents that are leaving but not yet removed."""
+    """Its consumers that are leaving but not yet removed."""
     waiting: tuple[str, ...] = ()
-    """Direct or indirect dependents whose teardown is waiting."""
+    """Its direct or indirect consumers whose teardown continues in a later run."""
     policy: ApprovalPolicy | None = None
     """The recorded spec's approval policy."""
     replanned: str | None = None
     """The planned teardown's digest, if it differs from the approved one."""
     review: ReviewDecision = ReviewDecision()
+    """Whether --plan, --shown or a newer commit stops or limits the deletion."""
     declared: bool = False
     """Whether the ownership set has a unit of the same name and kind."""
     unproven: bool = False
@@ -148,7 +162,7 @@ class TeardownFacts(Struct, frozen=True):
     protects: tuple[str, ...] = ()
     """The producers that `nyl teardown --all` leaves because this unit keeps its resources."""
     needed_by: tuple[str, ...] = ()
-    """The units that protect it in that way, directly or not."""
+    """The direct or indirect consumers that keep their resources, and for which `nyl teardown --all` leaves it."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
 
@@ -181,7 +195,7 @@ _QUEUES = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
 class TeardownIntent(Struct, frozen=True):
-    """A teardown request. `everything` decommissions the environment; `hold` holds units after their teardown."""
+    """The options of `nyl teardown`. `everything` is --all, a "decommission"; `hold` holds the units afterwards."""
 
     requested: TeardownRequested
     everything: bool = False
@@ -196,18 +210,15 @@ def decide_teardown(
     approval: Consent | None = None,
     needs_approvals: bool = True,
 ) -> TeardownDecision:
-    """Decide a unit's next deletion step. `block_for_dependents` then checks dependents that are not being deleted.
-
-    A started teardown continues regardless of readiness, and needs no new approval unless the unit was repaired since.
-    """
+    """Return whether a leaving unit's deletion may proceed, or else the first thing that it waits for."""
     if facts.held:
         return TeardownDecision(TeardownStatus.HELD)
     if facts.protects:
         reason = f"it stays in the state because it uses {', '.join(facts.protects)}; --allow-dependents releases it"
         return TeardownDecision(TeardownStatus.HAS_PRODUCERS, reason, facts.protects)
-    # Retaining or releasing destroys nothing, so it needs no --allow-teardown.
     if facts.effect is not LeavingEffect.TEARDOWN:
         return _decide_without_teardown(facts)
+    # Neither --allow-teardown nor an approval overcomes these.
     obstacle = _needs_recovery(facts) or _needs_request(facts) or _used_by_retained_unit(facts)
     if obstacle:
         return obstacle
@@ -225,6 +236,7 @@ def decide_teardown(
     )
     if stop := facts.review.stop:
         return replace(_unapproved(stop), grant=needed_options if stop.lifted_by else None)
+    # A teardown that has started continues even if it will be incomplete.
     may_be_incomplete = allow_incomplete or is_in_progress(document)
     if needs_allow_teardown and not allow_teardown:
         reason = approval_missing.text if approval_missing else ""
@@ -266,10 +278,12 @@ def protected_producers(
     torn_down: Set[str],
     foreign: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, tuple[str, ...]]:
-    """Return the units of `keeping` that cannot be released yet, each with its producers that are not released.
+    """Return the units of `keeping` that cannot be released yet, each with the producers that it protects.
 
-    A released unit leaves no record of its producers, so a repeated `nyl teardown --all` would destroy them. `order`
-    lists producers first, and `foreign` has each unit's producers in other environments.
+    Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
+    its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
+
+    `order` lists producers first, and `foreign` has each unit's producers in other environments.
     """
     protected: dict[str, tuple[str, ...]] = {}
     for unit in order:
@@ -295,8 +309,7 @@ def queued_deletions(decisions: Mapping[str, TeardownDecision]) -> frozenset[str
 def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> DesiredUnit:
     """Return the document with the teardown request. A held unit stays held.
 
-    A repeated request keeps the original author, time and reason unless it adds a hold. `effect`, the unit's deletion
-    policy, applies only when decommissioning.
+    `wish` has the command's options. `effect` is the unit's deletion policy, which only `nyl teardown --all` obeys.
     """
     if document.unit.uid is None:
         return _without_incarnation(document, wish)
@@ -311,18 +324,20 @@ def is_owned(document: DesiredUnit) -> bool:
     is_held_tombstone = hold is not None and hold.before is LifecycleState.RETAINED
     if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
         return False
+    # The source has removed the unit, and only the hold delays its deletion.
     if hold is not None and hold.pending is not None and hold.pending.deletion is DeletionReason.OMISSION:
         return False
     if deletion is None:
         return True
+    # After `nyl teardown` of a declared unit, the next run creates it again (REPLACE), or it stays recorded as held.
     return deletion.reason is DeletionReason.REPLACE or deletion.hold
 
 
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:
     """Return the units whose teardown cannot start or was `denied` by a policy, and the units that wait for them.
 
-    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked. A
-    unit that waits because of its twin has no request, and stays marked as leaving so that it can be forgotten.
+    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked. An
+    UNREQUESTED unit is omitted: it has no request, and stays marked as leaving so that it can be forgotten.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
     blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}
@@ -349,6 +364,7 @@ def unknown_units(named: Set[str], recorded: Mapping[str, DesiredUnit]) -> tuple
 
 
 def _decide_without_teardown(facts: TeardownFacts) -> TeardownDecision:
+    """Retain or release a unit. That destroys nothing, so it needs no --allow-teardown."""
     if facts.review.stop is not None:
         return _unapproved(facts.review.stop)
     status = TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
@@ -367,6 +383,7 @@ def _unapproved(stop: Stop) -> TeardownDecision:
 
 
 def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
+    """Wait for `nyl teardown --unit` if the teardown may delete resources that are not the unit's own."""
     if successor := successor_of(facts.document):
         reason = f"{successor} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
@@ -407,12 +424,13 @@ def _waiting(facts: TeardownFacts) -> TeardownDecision | None:
 
 
 def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
-    """Return a decision if the unit's condition requires an operator."""
+    """Wait for an operator if the unit's last execution or teardown went wrong, and is not safe to repeat."""
     condition = facts.observed.condition if facts.observed else None
     if condition is None:
         return None
     has_failed = condition.state is ConditionState.FAILED
     if condition.work is Work.EXECUTION:
+        # A failed execution is no obstacle: a script is torn down with the spec of its last success.
         if has_failed:
             return None
         is_requested = facts.document.deletion is not None and facts.document.deletion.requested is not None
@@ -425,6 +443,7 @@ def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
 
 
 def _need_of_approval(facts: TeardownFacts) -> Stop | None:
+    """A started teardown needs no new approval, unless a person has since repaired the unit with `nyl exec`."""
     if repair := repair_of(facts.observed):
         return approval_stop(Cause.REPAIRED, repair_approval_reason(repair))
     return MANUAL_APPROVAL if facts.policy is not None and not is_in_progress(facts.document) else None
@@ -437,6 +456,7 @@ def _unready(document: DesiredUnit) -> TeardownDecision:
 
 
 def _waiting_reason(facts: TeardownFacts) -> str:
+    """Explain why a READY teardown is due: it is retried, continues, or starts."""
     observed = facts.observed
     deletion = facts.document.deletion
     condition = observed.condition if observed else None
@@ -456,6 +476,7 @@ def _declared_again(facts: TeardownFacts) -> str:
 
 
 def _without_incarnation(document: DesiredUnit, wish: TeardownIntent) -> DesiredUnit:
+    """Such a unit has nothing to tear down, so it only gets the hold that follows --hold or --all."""
     if not (wish.hold or wish.everything) or document.lifecycle is LifecycleState.HELD:
         return document
     request = wish.requested
@@ -468,9 +489,11 @@ def _requested_deletion(document: DesiredUnit, wish: TeardownIntent, effect: Lea
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
     is_declared = owned or kind_changed
     had_hold = previous is not None and previous.hold
+    # `hold` keeps later runs from creating the unit again. --all sets it for every unit that is still declared.
     hold = (wish.everything and is_declared) or wish.hold or had_hold
 
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:
+        # Keep the first request, unless this one adds the hold, which takes its author and reason from the request.
         adds_hold = hold and not had_hold
         request = previous.requested
         if request is None or adds_hold:
@@ -483,6 +506,7 @@ def _requested_deletion(document: DesiredUnit, wish: TeardownIntent, effect: Lea
 
 
 def _confirmed(now: TeardownRequested, before: TeardownRequested | None) -> bool:
+    """Return whether either request has --confirm-removed: the resources that the teardown waits for are deleted."""
     return now.confirm_removed or (before is not None and before.confirm_removed)
 
 
@@ -565,7 +589,7 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
 def needed_producers(needs: Needs, protects: Mapping[str, Iterable[str]]) -> dict[str, tuple[str, ...]]:
     """Map each direct or indirect producer to the units that protect it.
 
-    `protects` maps each protecting unit to its direct producers.
+    `protects` maps each protecting unit to its direct producers, so `{"db": ("net",)}` becomes `{"net": ("db",)}`.
     """
     needed_by: dict[str, tuple[str, ...]] = {}
     for unit, producers in sorted(protects.items()):

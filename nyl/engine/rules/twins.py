@@ -1,8 +1,14 @@
-"""Decide whether the teardowns of two scripts would delete the same resources.
+"""Decide whether the teardowns of two Commands, or "scripts", would delete the same resources.
 
-If both have claims, these decide. Otherwise nyl guesses from the teardowns' inputs. No pattern can tell what a script
-deletes, so a case that the guess misses calls for `claims`, not for another pattern. The guess misses a rename that
-also changes `teardown`, `values` or `env`, or whose steps both use `$NYL_UNIT` only for a log file.
+Suppose that a commit renames `db` to `store` without `movedFrom`, and both have `teardown: dropdb shop`. Tearing down
+`db` would delete the database that `store` now uses. `store` is a "twin" of `db`, which stops that teardown.
+
+`has_same_teardown` recognizes a twin among the declared scripts. If both have claims, these decide. Otherwise nyl
+guesses: the "teardown inputs" (`teardown`, `values` and `env`) must be equal, and the two steps, `command` and
+`teardown`, must not both read a name that differs, as in `shop-$NYL_UNIT`.
+
+The guess misses a rename that also changes the teardown inputs, or whose steps both use `$NYL_UNIT` only for a log
+file. No regular expression can determine what a script deletes, so such a case calls for `claims`, not for a new rule.
 """
 
 import re
@@ -22,13 +28,14 @@ _MESSAGE = re.compile(
     r"(?:;|&&|\|\||\|\s*(?:tee|logger)\b|$)",  # the statement's end, or a pipe to a log but not to another program
     re.MULTILINE,
 )
-"""A shell statement whose output only goes to a log. A name in such a message selects no resource."""
+"""A log message, such as `echo removing $NYL_UNIT`, whose names select no resource. `echo x > file` matches too."""
 
 
 def has_same_teardown(leaving: DesiredUnit, address: UnitAddress, spec: Data, declared: Set[str]) -> bool:
-    """Compare a leaving script with the unresolved `spec` of the one at `address`.
+    """Return whether a leaving script's teardown would delete any resource of the script at `address`.
 
-    `declared` lists the units of the leaving script's environment.
+    `spec` is that script's spec, with its references to other units unresolved. `declared` lists the units that the
+    leaving script's environment still declares.
     """
     if have_claims(leaving.spec, spec):
         return not are_separate(leaving.spec, spec)
@@ -53,14 +60,18 @@ def are_separate(one: Data, other: Data) -> bool:
 
 
 def result_of(document: DesiredUnit, observed: ObservedUnit | None) -> str | None:
-    """Return a digest of a recorded script's teardown inputs and outputs, or None if it has no outputs."""
+    """Return a digest of a recorded script's teardown inputs and outputs, or None if it has no outputs.
+
+    `removal/twins.py` compares these digests to find twins among the scripts that were deployed next to each other.
+    Only equal outputs show that two such scripts manage the same resources.
+    """
     if observed is None or observed.receipt is None or not observed.receipt.outputs:
         return None
     return digest([teardown_inputs(document.resolved_spec), observed.receipt.outputs])
 
 
 def reads_own_name(leaving: DesiredUnit, other: UnitAddress) -> bool:
-    """Return whether equal inputs select different resources, because both steps read a name that differs."""
+    """Return whether both steps read the name of the unit or of its environment, and `other` has a different one."""
     if leaving.unit.name != other.unit and both_steps_read(leaving.spec, "NYL_UNIT"):
         return True
     return leaving.unit.environment != other.environment and both_steps_read(leaving.spec, "NYL_ENVIRONMENT")
@@ -92,6 +103,7 @@ def _strings(value: Any) -> Iterator[str]:
 
 
 def _equal(old: Any, new: Any, same_reference: Callable[[Data, Data], bool]) -> bool:
+    """Compare two nested values, and leave their `fromUnit` references to `same_reference`."""
     if isinstance(old, Mapping) and isinstance(new, Mapping):
         if isinstance(old.get("fromUnit"), Mapping) and isinstance(new.get("fromUnit"), Mapping):
             return same_reference(old["fromUnit"], new["fromUnit"])
@@ -104,11 +116,13 @@ def _equal(old: Any, new: Any, same_reference: Callable[[Data, Data], bool]) -> 
 def _may_read_same_value(
     old: Data, new: Data, *, old_environment: str, new_environment: str | None, declared: Set[str]
 ) -> bool:
-    """Compare two references. A producer that is no longer declared may have been renamed or moved too."""
+    """Return whether a reference of the leaving script and one of its possible twin may read the same value."""
     if any(old.get(field) != new.get(field) for field in ("output", "artifact", "pointer")):
         return False
     old_producer = UnitAddress(old["unit"], old.get("environment", old_environment))
     new_producer = UnitAddress(new["unit"], new.get("environment", new_environment))
+    # Equal references count even in different environments, because the producer may have moved too.
     if old == new or old_producer == new_producer:
         return True
+    # A producer that is no longer declared may have been renamed or moved too.
     return old_producer.environment == old_environment and old_producer.unit not in declared

@@ -1,7 +1,14 @@
 """Decide whether a version is rejected, undone or older than another.
 
-A version is a source commit with its promoted values. A failed attestation or a rollback rejects it. Each promotion
-stores a summary of both, so that the next one does not have to read the whole history.
+A promotion passes a version along a PromotionPath, or "path". Here, a `Version` is the part that the target receives:
+the source commit and the promoted values. Suppose that commit B goes from dev through staging to prod:
+
+* If B failed a test in one of these "stages", `standing_failure` rejects it, and its descendants until one passes.
+* If a stage has rolled back from B, `rejecting_rollback` rejects it until it is promoted there again.
+* `is_overridden` finds the rejections that a person has accepted in a promotion.
+
+Each promotion stores the results of `open_results` and `summarize_rollbacks`, so that the next one does not have to
+read the whole history. The last functions compare two versions (`goes_back`, `reverts`) and find the soak time.
 """
 
 import hashlib
@@ -20,21 +27,22 @@ _COMPARED_FAILURES = 20
 """The number of failed commits to compare with a commit that has no result. Each comparison may fetch history."""
 
 Contains = Callable[[str, str], bool | None]
-"""Returns whether the first commit is or descends from the second; None if that history is unavailable."""
+"""Returns whether the first commit is or descends from the second. None, for missing history, is treated as False."""
 
 Differ = Callable[["CommitResult", "CommitResult"], bool]
 """Returns whether two results are known to have tested different inputs."""
 
 Change = tuple[object, object, object]
-"""A file or setting, with its content before and after a change."""
+"""A file or setting, and its content before and after a change. For a file, that may be only the changed lines."""
 
 
 class CommitResult(Struct, frozen=True):
-    """An attestation result and the commit that was tested. An older result has a higher `position`."""
+    """An attestation result and the commit that was tested."""
 
     commit: str
     attestation: Attestation
     position: int
+    """How far back in the environment's history it was recorded. An older result has a higher position."""
 
     @property
     def failed(self) -> bool:
@@ -105,14 +113,17 @@ def standing_failure(
     contains: Contains,
     differ: Differ = lambda _a, _b: False,
 ) -> CommitResult | None:
-    """Return the `fail` that applies to a commit. `results` are those for one name, newest first.
+    """Return the `fail` that applies to a commit. `results` are those of one attestation in one stage, newest first.
 
-    The commit's own newest result decides. Without one, it inherits the failure of an earlier commit, unless a commit
-    in between has passed. `stored` and `position` describe the commit's deployment, if there was one. A pass of a later
-    commit with the same receipts counts as its own.
+    Take the commits A, B and C, of which B has failed. C's own newest result decides. If it has none, it inherits the
+    failure of B, unless a commit between them has passed.
 
-    The stored pass also clears an earlier failure with other inputs. A rollback records such a pass under an older
-    commit, and the revert that follows keeps it, because it runs nothing.
+    If the stage has settled on the commit, `stored` is the attestation's result in that state, and `position` is that
+    state's place in the history. A stored pass may have been recorded for another commit. It counts in two cases:
+
+    * That commit is not an ancestor of C, such as a later one with the same receipts. The pass then counts as C's own.
+    * The pass is newer than the failure, and tested other inputs. Suppose that a rollback to A passes, and C then
+      reverts B. C runs nothing, so it keeps the pass that was recorded for A.
     """
     newest: dict[str, CommitResult] = {}
     for result in results:
@@ -130,6 +141,7 @@ def standing_failure(
             continue
         if stored_pass is None or not stored_pass.is_newer_than(failure):
             return failure
+        # A test unit without `dependsOn` keeps its pass when the bad change returns, so the inputs must differ too.
         if not differ(stored_pass, failure):
             return failure
     return None
@@ -138,10 +150,13 @@ def standing_failure(
 def _inherits(
     commit: str, position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
+    """Return whether a commit follows a failed one, and contains no commit that has passed in between."""
     failed_before_deployment = position is not None and failure.position >= position
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_deployment and not contains(failure.commit, commit):
+        # Neither commit contains the other. A rebase or squash removes the failed commit from the history, so only the
+        # order of deployment remains.
         later_passes = (each for each in passes if each.is_newer_than(failure))
     else:
         return False
@@ -149,7 +164,7 @@ def _inherits(
 
 
 def open_results(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
-    """Reduce `results` to the failures that a descendant of `commit` can still inherit, newest first.
+    """Return the failures that are still open, which a descendant of `commit` can inherit, newest first.
 
     If there are any, the last pass that the commit contains is kept too, because it can clear a rebased failure. Other
     passes are dropped. `standing_failure` may therefore find a failure in the reduced results that an older pass has
@@ -187,13 +202,17 @@ def records_of(
 
 
 def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: tuple[str, ...]) -> RollbackSummary:
-    """Return the versions that a path's `records` reject. They are read newest first, until one has a summary."""
+    """Return the versions that a path's `records` reject. They are read newest first, until one has a summary.
+
+    `source` is the environment that the path promotes from, and `paths` has its name and those of the removed paths.
+    They determine whose records count, so a stored summary applies only if both are unchanged.
+    """
     recent = []
     rejected: tuple[RejectedVersion, ...] = ()
     for record in records:
         recent.append(record)
         stored = record.rollback_summary
-        # A rollback by an earlier release copies the summary of the record that it restores.
+        # Compare the sequence too: in a rollback, an earlier nyl copies the summary of the record that it restores.
         if stored and (stored.sequence, stored.source, stored.paths) == (record.sequence, source, paths):
             rejected = stored.rejected
             break
@@ -234,6 +253,7 @@ def is_overridden(rejection: Rejection, record: PromotionRecord) -> bool:
         attestation = (rejection.scope, rejection.name)
         if not any((entry.scope, entry.name) == attestation for entry in record.ignored_attestations):
             return False
+        # An ignored attestation has no time, so only the promotion's evidence shows which failure it saw.
         seen = record.evidence.attestations
         return any((entry.scope, entry.name) == attestation and entry.at == rejection.at for entry in seen)
     if isinstance(rejection, RolledBack):
@@ -264,14 +284,15 @@ def changes(before: Mapping[object, object], after: Mapping[object, object]) -> 
 
 
 def reverts(earlier: Set[Change], later: Set[Change]) -> bool:
-    """Return whether a later change is the inverse of an earlier one. Lines that only moved do not count."""
+    """Return whether a later change is the inverse of an earlier one."""
+    # If `later` also repeats the earlier change, it has only moved a file's lines.
     return any((key, after, before) in later and (key, before, after) not in later for key, before, after in earlier)
 
 
 def soak_periods(
     start: Instant, drifts: Iterable[tuple[Instant, Instant | None]]
 ) -> Iterator[tuple[Instant, Instant | None]]:
-    """Yield the periods after `start` without drift. Each is a start and an end, which is None while it lasts."""
+    """Yield the periods after `start` without drift. Periods and drifts have an end of None while they last."""
     for found, cleared in drifts:
         if found > start:
             yield start, found

@@ -1,6 +1,13 @@
 """Decide which runs wait before they remove a volume from a published tree, and explain how to keep it.
 
-A hold would keep the volume too, but also the broken image, because one unit publishes both.
+A "published tree" is the Kubernetes manifests that a unit publishes for Argo CD. A "volume" is any object in it whose
+deletion can lose data: a PersistentVolumeClaim, but also a Namespace, a CRD or an object of an unknown kind.
+
+Suppose that v2 adds a PersistentVolumeClaim and a broken image. A rollback to v1 removes both, and Argo CD would delete
+the data. The unit therefore waits until a person approves its plan's digest, and nyl prints `kubectl` commands that
+keep the volume. Holding the unit would keep the volume too, but also the broken image.
+
+`volume_guard` selects a run's `VolumeGuard`, which then finds the changes that wait. The rest builds the messages.
 """
 
 import shlex
@@ -28,8 +35,9 @@ class VolumeGuard(Enum):
 
     NONE = auto()
     UNPROTECTED = auto()
+    """Those that the published manifests do not protect with a sync option such as `Prune=false`."""
     ALL = auto()
-    """For `nyl rollback`. Argo CD reads a protection from the cluster, which a failed release may not have reached."""
+    """For `nyl rollback`. Argo CD reads that option from the cluster, which a failed run may not have reached."""
 
     def stopped(self, changes: Iterable[ResourceChange]) -> list[ResourceChange]:
         """Return the changes that need the digest."""
@@ -41,17 +49,29 @@ class VolumeGuard(Enum):
 
 
 def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_rollback: bool) -> VolumeGuard:
-    """Return a run's guard. It covers every reconcile that nyl prints for a rollback, so these need no caution."""
+    """Return a run's guard. `has_source` is true for a run with --source.
+
+    For a rollback, nyl may print `nyl reconcile --no-destroy`, with --source or after a promotion. That command is
+    guarded too, so the messages that print it need no warning about volumes.
+    """
     if request.keeps_volumes:
         return VolumeGuard.ALL
-    # Any --source counts, because undoing a hotfix starts no pause, but also removes the hotfix's volumes.
+    # Any --source counts, even one that starts no pause: undoing a hotfix also removes the hotfix's volumes.
     if request.no_destroy and (has_source or has_promoted_rollback):
         return VolumeGuard.UNPROTECTED
     return VolumeGuard.NONE
 
 
 def deploys_promoted_rollback(records: Collection[PromotionRecord], source_path: str | None, applied: int) -> bool:
-    """Return whether a run deploys a promoted rollback. `applied` is the newest sequence that earlier runs used."""
+    """Return whether a run deploys a promotion that went back to an earlier version.
+
+    `records` has the latest promotion of each PromotionPath to the environment. Their `sequence` numbers them in order,
+    and earlier runs have used those up to `applied`. `source_path` is the path that supplies the source commit.
+
+    A rollback on that path always counts. The other paths supply only values, but older values can remove a volume too.
+    Suppose that promotion 2 rolls back such a path. Its record remains until that path's next promotion, so it counts
+    only until a run has used it and another path has made an ordinary promotion, such as 3.
+    """
     last_ordinary = max((each.sequence for each in records if not each.rollback), default=0)
     ended_up_to = min(applied, last_ordinary)
     rollbacks = [each for each in records if each.rollback]
@@ -77,13 +97,13 @@ def keep_commands(changes: Iterable[ResourceChange]) -> list[str]:
     commands = []
     for (namespace, resource), names in groups.items():
         scope = ["-n", namespace] if namespace else []
-        # The object may already have sync options, as a large CRD does.
+        # --overwrite is needed because the object may already have sync options, as a large CRD does.
         commands.append(shlex.join(["kubectl", *scope, "annotate", resource, *names, *_ANNOTATIONS, "--overwrite"]))
     return commands
 
 
 def keep_step(changes: Iterable[ResourceChange], approval: str = "") -> str:
-    """Return how to keep a plan's volumes, followed by its `approval`, or "" if it removes none."""
+    """Return how to keep a plan's volumes, or "" if it removes none. `approval` explains how to approve the plan."""
     commands = " and ".join(f"`{line}`" for line in keep_commands(changes))
     if not commands:
         return ""
@@ -105,7 +125,7 @@ def planned_volume_warnings(environment: str, units: Iterable[UnitReport]) -> It
 
 
 def removal_warnings(environment: str, unit: str, changes: Sequence[ResourceChange]) -> Iterator[Diagnostic]:
-    """List the objects that a publication has removed. Volumes come first, because a long list is shortened."""
+    """List the objects that a unit has removed. Volumes come first, because a long list is shortened."""
     removed = [change for change in changes if change.action is ResourceAction.DELETE]
     if not removed:
         return
