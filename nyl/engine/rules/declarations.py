@@ -1,7 +1,12 @@
-"""Decide how a recorded unit leaves: its deletion policy, and its driver's teardown and recovery behavior.
+"""Decide whether a unit that leaves the ownership set is torn down, retained or released.
 
-The policy comes from the unit's newest declaration. A run does not record every declaration, because the unit may be
-disabled or blocked, or the environment may skip a commit.
+Suppose that one commit gives `db` the `deletionPolicy` Retain, and the next deletes its file. nyl's state may still
+have the default, Teardown, because the environment skipped the first commit, or the unit was disabled or blocked. The
+policy therefore comes from the unit's newest *declaration*, its YAML document in the source history:
+
+1. `find_lineage` searches the history for the newest declarations. Each merged branch can have its own.
+2. `decide_policy` reduces their policies to one.
+3. `RecordedKinds.leaving_effect` combines that policy with what the unit's driver can do.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -31,9 +36,11 @@ class Declaration(Struct, frozen=True):
     file: str
     policy: DeletionPolicy | None
     selected: bool = True
+    """Whether the environment selects the unit by its labels."""
     labels: Mapping[str, str] = {}
     moved_from: tuple[str, ...] = ()
     templated: bool = False
+    """Whether the spec has template tags."""
     enabled: bool = True
 
 
@@ -43,7 +50,7 @@ class Lineage(Struct, frozen=True):
     newest: Mapping[str, Declaration] = {}
     """The last declaration on each merged branch, by commit."""
     removals: tuple[tuple[str, str], ...] = ()
-    """Each commit of `newest` with its child that no longer declares the unit."""
+    """Where the unit was removed: pairs of a commit of `newest` and its child, which does not declare the unit."""
     roots: tuple[str, ...] = ()
     """The commits without parents that the search reached without finding a declaration."""
 
@@ -55,6 +62,10 @@ def find_lineage(
 
     `graph` maps commits to their parents, children first. `declared` returns a commit's documents of the unit's kind,
     and is only called for commits since the environment last selected the unit, and for their parents.
+
+        A  declares `db`                      1. The search goes back from C, and stops here.
+        B  has `store` with `movedFrom: db`   2. It follows the unit forward again. This is the newest declaration.
+        C  deletes `store`                    3. The removal is the pair (B, C).
     """
     tip = next(iter(graph))
     searched, found = _search_back(unit, graph, declared)
@@ -71,7 +82,8 @@ def find_lineage(
 
     edges = _disappearances(tip, graph, searched, found)
     newest = {parent: found[parent] for parent, _ in edges}
-    # Merging a branch that predates the removal does not remove the unit again.
+    # Merging a branch that predates the removal does not remove the unit again. The other parents of a merge therefore
+    # count only if no commit has lost the unit from its first parent.
     from_first_parents = [(parent, commit) for parent, commit in edges if graph[commit][0] == parent]
     return Lineage(newest=newest, removals=tuple(from_first_parents or edges), roots=roots)
 
@@ -86,11 +98,13 @@ def decide_policy(
     recorded: Sequence[tuple[str, DeletionPolicy | None]],
     inherited: Callable[[str, str], bool],
 ) -> DeletionPolicy | None:
-    """Return the deletion policy from the newest declarations' policies, by commit, or None if it is unknown.
+    """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
-    Retain applies until a later commit removes it, so a rollback or the merge of an old branch does not. `recorded`
-    lists other commits and policies, which can only add Retain. `inherited(a, b)` returns whether b's history contains
-    the Retain of commit a.
+    `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
+    in nyl's state. `inherited(a, b)` returns whether b's history contains the Retain of commit a.
+
+    Retain wins, unless a commit that inherited it has changed it to Teardown. A commit that never had the Retain, as
+    in a rollback or an old branch, cannot cancel it. An unknown policy is superseded in the same way.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
     remaining = set[DeletionPolicy | None]()
@@ -106,9 +120,10 @@ def decide_policy(
 
 
 class RecordedKinds(Struct, frozen=True):
-    """Driver capabilities of recorded units. `driver_of` returns None if the driver is not installed."""
+    """Decides how recorded units leave and recover, from their drivers and from the policies that one run has found."""
 
     driver_of: Callable[[UnitIdentity], Driver | None]
+    """Returns None if the driver is not installed."""
     policies: dict[str, DeletionPolicy] = field(default_factory=dict)
     """The policies that a run took from newer declarations, by uid. They still apply after it rereads the state."""
     warnings: list[Diagnostic] = field(default_factory=list)
@@ -129,19 +144,25 @@ class RecordedKinds(Struct, frozen=True):
         return driver is None or Capability.TEARDOWN in driver.capabilities(document.resolved_spec)
 
     def leaving_effect(self, document: DesiredUnit) -> LeavingEffect:
-        """Determine the effect of leaving from the recorded deletion, the deletion policy, or teardown support."""
+        """Return whether a leaving unit is torn down, kept as a tombstone, or released.
+
+        If its deletion is already recorded, that record's `intent` decides whether the resources are destroyed.
+        """
         document = self.with_policy(document)
         has_retain = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
         deletion = document.deletion
         if deletion is not None and deletion.intent is DeletionIntent.TEARDOWN:
             return LeavingEffect.TEARDOWN
+        # DECOMMISSION is `nyl teardown --all`. It releases the units that it does not destroy, even those with Retain.
         if deletion is not None and deletion.reason is DeletionReason.DECOMMISSION:
             return LeavingEffect.RELEASE
         if has_retain:
             return LeavingEffect.RETAIN
         if deletion is None and self.tears_down(document):
             return LeavingEffect.TEARDOWN
-        # A rollback may precede a forward-only unit. Without its receipt, the unit would later run in any version.
+        # `forwardOnly` keeps a unit, such as a migration, from running at a commit older than its receipt's. A rollback
+        # may remove such a unit, and without the receipt, it would later run in any version. If the driver has a field
+        # of that name, the field has the driver's meaning instead.
         if is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly"):
             return LeavingEffect.RETAIN
         return LeavingEffect.RELEASE
@@ -200,9 +221,10 @@ def policy_of(spec: Data) -> DeletionPolicy:
 
 
 def follows_source(document: DesiredUnit) -> bool:
-    """Return whether source can still change an incarnation's policy.
+    """Return whether a new declaration can still change a recorded unit's deletion policy.
 
-    It cannot once the unit's teardown is due, or once the unit is retained for good.
+    It cannot for a tombstone, unless that is only spared (see `spared_since`). Nor can it for a unit without an
+    incarnation (no uid), or once the teardown was requested or started (`is_permitted`).
     """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     if state_without_hold is LifecycleState.RETAINED and spared_since(document) is None:
@@ -213,9 +235,10 @@ def follows_source(document: DesiredUnit) -> bool:
 def spared_since(document: DesiredUnit) -> str | None:
     """Return the last deployed commit that declared a spared unit, or None if the unit is not spared.
 
-    A unit is spared if a source commit, such as a hotfix, lacks it but did not remove it.
+    A unit is spared if a source commit, such as a hotfix, lacks it but did not remove it. It stays as a tombstone until
+    a commit declares or removes it.
     """
-    # Release 0.3.0 keeps the field when it adopts such a tombstone, and also when it later retains the unit.
+    # The stored value can be stale: nyl 0.3.0 keeps it when the unit is declared again, and when it is later retained.
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since
@@ -251,14 +274,14 @@ def _continuation(
     parents: Mapping[str, Sequence[Declaration]],
     found: Mapping[str, Declaration],
 ) -> Declaration | None:
-    """Return the deselected or renamed document that continues a parent's declaration.
+    """Return the one of a commit's `declarations` that is the unit, although it was deselected or renamed.
 
-    Another environment's unit with the same name does not: it already existed next to the declaration.
+    `parents` has the documents of the commit's parents, and `found` the unit's declarations that are known so far.
     """
     previous = list[Declaration]()
     other_units = list[Declaration]()
     for parent, documents in parents.items():
-        # A merged branch can end the search before a parent that another branch still continues from.
+        # `found` can lack a parent that declares the unit, if the search stopped at its descendant on another branch.
         own = found.get(parent) or selected_declaration(unit, documents)
         if own is not None:
             previous.append(own)
@@ -267,15 +290,17 @@ def _continuation(
 
 
 def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Declaration]) -> bool:
+    """Return whether `new` is a version of `old`, and not of one of the `other_units` that existed next to it."""
     if new == old:
         return True
     if new.name != old.name:
         return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
+    # Another environment can have its own unit of this name. That one is recognized by its labels or its file.
     namesakes = [other for other in other_units if other.name == new.name]
     if any(other.labels == new.labels for other in namesakes):
         return False
     if any(other.file == new.file for other in namesakes):
-        # A file that contains both units is ambiguous, so it can only add Retain.
+        # If the file contained both units, `new` could be either. It may then add Retain, but must not remove it.
         return new.file == old.file and new.policy is not DeletionPolicy.TEARDOWN
     return True
 
@@ -283,6 +308,7 @@ def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Decl
 def _disappearances(
     tip: str, graph: Mapping[str, Sequence[str]], searched: Iterable[str], found: Mapping[str, Declaration]
 ) -> list[tuple[str, str]]:
+    """Go back from the tip to the nearest declarations. Return each one's commit with its child that lacks the unit."""
     reached = {tip}
     edges = list[tuple[str, str]]()
     for commit in searched:
@@ -293,4 +319,5 @@ def _disappearances(
 
 
 def _safest(declarations: Iterable[Declaration]) -> Declaration | None:
+    """Choose one declaration, preferring any policy to Teardown."""
     return min(declarations, key=lambda each: each.policy is DeletionPolicy.TEARDOWN, default=None)

@@ -1,4 +1,11 @@
-"""Decide whether an environment's deployment is complete, from its stored state or a run's results."""
+"""Decide whether an environment's deployment is complete, from its stored state or a run's results.
+
+Suppose that a promotion changes `db` and `app`, and that the reconcile deploys `db` while `app` awaits approval. The
+run stores `app` as *undeployed* (`undeployed_units`), so the promotion is shown as incomplete (`deployment_problem`).
+
+The functions from `has_failed` on judge past runs. They read a run's *summary*, the list of results in the message of
+its transition commit. A *test* is an attestation.
+"""
 
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
@@ -16,16 +23,20 @@ Results = Mapping[str, Mapping[str, Any]]
 _FAILURES = (Result.FAILED, Result.UNCERTAIN)
 _WAITS = (Result.AWAITING_APPROVAL, Result.BLOCKED)
 _DEPLOYED = (Result.CURRENT, Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.DRIFTED, Result.HELD)
-"""A drifted unit was deployed before it drifted. A hold counts too, so that a long one does not hide every version."""
+"""A drifted unit was deployed before it drifted. HELD counts, or a long hold would leave no version to roll back to."""
 
 
 def undeployed_units(
     stored: EnvironmentRecord | None, sequence: int | None, outdated: Iterable[str], *, replaces_hotfix: bool
 ) -> tuple[str, ...] | None:
-    """Return the units that have yet to run for the promotion `sequence`, which a reconcile applies.
+    """Return the units that have yet to run for the latest promotion, or None if no such list is recorded.
 
-    `outdated` are the units without a receipt for their inputs. The result only shrinks until the next promotion, so
-    that a later change does not make a deployed promotion incomplete.
+    `sequence` is the number of the promotion that this run applies, or None if it applies none. `outdated` are the
+    units without a receipt for their inputs. `replaces_hotfix` is whether the promoted commit replaces another one,
+    such as a hotfix that was deployed with --source.
+
+    A new promotion, or the return from a hotfix, starts a new list. Otherwise the list only shrinks, so that a later
+    change does not make a deployed promotion incomplete.
     """
     recorded = stored.undeployed_units if stored else None
     if sequence is None:
@@ -37,7 +48,10 @@ def undeployed_units(
 
 
 def lagging_units(snapshot: StateSnapshot, record: EnvironmentRecord, results: Results) -> tuple[str, ...]:
-    """Return the units that are not deployed at the record's commit. `results` are those of its run, if known."""
+    """Return the units that are not deployed at the environment's recorded commit, whether it was promoted or not.
+
+    `results` are those of the run that recorded the commit, if they are known.
+    """
     # The documents of a unit that did not start still describe its previous version.
     waiting = {unit for unit, entry in results.items() if entry.get("result") in _WAITS}
     return tuple(name for name in record.ownership if name in waiting or _is_lagging(snapshot, record, name))
@@ -51,16 +65,16 @@ def _is_lagging(snapshot: StateSnapshot, record: EnvironmentRecord, name: str) -
     has_held_change = desired.hold is not None and desired.hold.pending is not None
     if observed.receipt.execution_key != desired.execution_key or has_held_change:
         return True
-    # A hotfix leaves this list as it is, even if it deploys the unit.
+    # A hotfix with --source leaves `undeployed_units` as it is. A listed unit with its commit was deployed anyway.
     return name in (record.undeployed_units or ()) and desired.source_commit != record.source_commit
 
 
 def deployment_problem(snapshot: StateSnapshot) -> DeploymentProblem | None:
-    """Return why the promotions that a reconcile has used do not count as applied, or None if they do."""
+    """Return whether the last promotion that a reconcile picked up has failed or is incomplete, or None if neither."""
     record = snapshot.environment_record
     if record is None:
         return None
-    # Earlier releases did not record the undeployed units, so any unit's failure counts.
+    # Earlier versions of nyl did not record the undeployed units, so any unit's failure counts.
     units = record.ownership if record.undeployed_units is None else record.undeployed_units
     has_failed_unit = any(snapshot.observed[unit].condition for unit in units if unit in snapshot.observed)
     if has_failed_unit or stored_failures(snapshot):
@@ -78,7 +92,10 @@ def stored_failures(snapshot: StateSnapshot) -> tuple[str, ...]:
 
 
 def is_failed_deployment(units: Iterable[UnitReport], declared: Collection[str], exit: Exit) -> bool:
-    """Return whether a declared unit failed, or its test fails the command. A failed teardown does not count."""
+    """Return whether a declared unit failed, or has a failed test while the command's `exit` code reports a failure.
+
+    The failed teardown of a removed unit does not count.
+    """
     for unit in units:
         if unit.unit not in declared:
             continue
@@ -101,7 +118,10 @@ def failed_executions(ledger: Ledger, units: Iterable[str]) -> dict[str, Conditi
 
 
 def units_with_unfinished_attempts(ledger: Ledger, units: Iterable[str]) -> set[str]:
-    """Return the units that have not succeeded since an attempt, even if `nyl recover` has cleared its condition."""
+    """Return the units whose last started execution did not succeed, even if `nyl recover` has cleared its condition.
+
+    Held units do not count.
+    """
     return {name for name in units if ledger.has_attempt(name) and not ledger.is_held(name)}
 
 

@@ -1,6 +1,16 @@
 """Compute the execution key, a digest of everything that determines a unit's effects, and explain why it changed.
 
-See docs/concepts/how-nyl-works.md.
+Editing a unit's `command` changes its `execution_key`, so the unit runs again. Editing its `timeout` does not, because
+that field is *neutral*: it is left out of the key. See docs/concepts/how-nyl-works.md.
+
+The functions form four groups, in this order:
+
+1. The key. It includes the keys of the `dependsOn` entries that have `rerun: true`.
+2. Dependency runs, from `with_dependency_runs` on. A producer can execute again with the same key. A consumer's receipt
+   therefore also records the producers' run IDs, and `rerun_reason` compares them.
+3. Keys of earlier nyl versions, which `as_last_executed` and `differs_only_in_unused_files` accept, so that an upgrade
+   does not run a unit again.
+4. `changed_inputs`, which lists the differences for a report.
 """
 
 import json
@@ -41,6 +51,10 @@ _RELEASES_WITHOUT_FOLLOWED_RUNS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: InputRecord) -> str:
     """Hash the kind, behavior version, resolved spec, input files, fingerprint and environment variable names.
 
+    A driver increases its *behavior version* to run all its units again. The *fingerprint* is the digest of what the
+    unit's `fingerprint` command printed. A file is `unused` if the unit does not read it, as with the variable file of
+    another environment.
+
     Commit IDs, provenance, and nyl and tool versions are excluded. The keys of `rerun` dependencies are included
     without their names, so that renaming a dependency does not change the key.
     """
@@ -62,13 +76,14 @@ def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: Inpu
 
 
 def keyed_spec(driver: Driver, spec: Mapping[str, Any], sources: Iterable[str]) -> dict[str, Any]:
-    """Return the part of a spec that is included in the key. `sources` points to its source fields.
+    """Return the part of a spec that is included in the key. `sources` has the JSON pointers of its source fields.
 
     Neutral fields are excluded. So are pinned commits, because the key includes the content read from them.
     """
     common = (name for name in _NEUTRAL_UNLESS_REDEFINED if name in spec and not defines_field(driver, name))
     excluded = _NEUTRAL_COMMON.union(driver.neutral_fields, common)
     kept = {name: value for name, value in spec.items() if name not in excluded}
+    # `env.allowEmptySecrets` is neutral too. If `env` has nothing else, the key is that of a spec without `env`.
     if "allowEmptySecrets" in kept.get("env", ()):
         env = {name: value for name, value in kept.pop("env").items() if name != "allowEmptySecrets"}
         kept |= {"env": env} if env else {}
@@ -136,7 +151,7 @@ def with_dependency_runs(
 
 
 def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the run that wrote a receipt, unless an earlier release did.
+    """Return the run that wrote a producer's receipt, or None if that nyl version did not record `dependency_runs`.
 
     Consumers have no record of those executions. Counting them as new would make an upgrade rerun the consumers.
     """
@@ -146,10 +161,10 @@ def followed_run(receipt: Receipt | None) -> str | None:
 def with_followed_runs(
     inputs: InputRecord, key: str, receipt: Receipt | None, producers: Mapping[UnitAddress, Receipt]
 ) -> InputRecord:
-    """Add the `outputs_run` of each producer whose resources a unit reads.
+    """Add the `outputs_run` of each producer whose resources a unit reads, as through a Terraform remote state.
 
-    `key` is the unit's execution key. A receipt does not name a producer that nyl has linked only since. The unit read
-    the resource anyway, so it runs again only if it missed a change.
+    `key` and `receipt` are the reading unit's execution key and last receipt. The unit runs again if a run that is
+    added here is not in that receipt.
     """
     runs = {}
     for address, producer in producers.items():
@@ -159,6 +174,8 @@ def with_followed_runs(
             continue
         recorded = (receipt.dependency_runs or {}).get(name)
         if recorded is None:
+            # nyl did not know of this producer when the unit ran. The unit read its resources anyway, so it runs
+            # again only if they have changed since.
             if _missed_change(receipt, producer):
                 runs[name] = outputs_run(producer)
         elif recorded == producer.run:
@@ -175,7 +192,8 @@ def outputs_run(receipt: Receipt) -> str:
 
 
 def _missed_change(reader: Receipt, producer: Receipt) -> bool:
-    # Such an execution may have changed no output, and an upgrade must not repeat a result that was right.
+    """Return whether the producer's outputs may have changed after the reader's last execution started."""
+    # An execution by these versions may have changed no output, and an upgrade must not repeat a result that was right.
     if producer.nyl_version in _RELEASES_WITHOUT_FOLLOWED_RUNS:
         return False
     changed_at = producer.outputs_changed_at or producer.finished_at
@@ -199,10 +217,11 @@ def as_last_executed(
     observed: ObservedUnit | None,
     derived: Collection[Receipt],
 ) -> Mapping[str, Any]:
-    """Return a spec without `rerun` for the derived dependencies that are new, if that makes the receipt current.
+    """Return the spec as an earlier nyl version resolved it, if the receipt has its key. Otherwise, keep the spec.
 
-    Earlier releases followed only written entries. Terragrunt read the others' outputs anyway, so a receipt is still
-    right if they have not run since. `derived` has the receipts of all derived dependencies.
+    nyl *derives* `dependsOn` entries with `rerun: true` from the `dependency` blocks of a Terragrunt unit. Earlier
+    versions knew only the entries in the unit's file, so their keys lack the derived ones. Terragrunt read those
+    outputs anyway, so a receipt is still right if these producers have not run since. `derived` has their receipts.
     """
     receipt = observed.receipt if observed else None
     executed = last_success(recorded, observed) if recorded and derived else None
@@ -220,14 +239,15 @@ def as_last_executed(
 def differs_only_in_unused_files(
     driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, receipt: Receipt, recorded: DesiredUnit | None
 ) -> bool:
-    """Return whether a receipt has the key of these inputs from a release that included unused files in it.
-
-    If those files have changed since, the desired document shows which other inputs the receipt had.
-    """
+    """Return whether a receipt matches these inputs, except that an earlier nyl version hashed unused files too."""
+    # If the unused files have not changed since, the old computation reproduces the receipt's key.
     unused = {(file.source, file.path) for file in inputs.files if file.unused}
     every_file = tuple(structs.replace(file, unused=False) for file in inputs.files)
     if unused and receipt.execution_key == execution_key(driver, spec, structs.replace(inputs, files=every_file)):
         return True
+
+    # Otherwise, compute a new key from the `recorded` document. That document must be the one behind the receipt, and
+    # the new key must not hide a change of the driver.
     if recorded is None or recorded.execution_key != receipt.execution_key:
         return False
     if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
@@ -249,8 +269,10 @@ def changed_inputs(
 ) -> Explanation | None:
     """Compare a unit's spec and inputs with the desired document that produced its receipt.
 
-    With `promoted`, the values by pointer, `spec` is unresolved and its producers' values and fingerprint are ignored.
-    Returns None if there is nothing to compare. A failed attempt, for example, replaces the document.
+    Returns None if there is nothing to compare. A failed execution, for example, replaces that document.
+
+    For a unit that still waits for its producers, pass the unresolved spec, and its `promoted` values by JSON pointer.
+    The producers' values and the fingerprint are then not compared.
     """
     if spec is None or inputs is None or recorded is None or receipt is None:
         return None
@@ -264,7 +286,7 @@ def changed_inputs(
         old = recorded.resolved_spec
         new = spec
         if recorded.inputs.fingerprint != inputs.fingerprint:
-            # A driver that completes its spec by rendering supplies the fingerprint itself.
+            # A driver with `complete`, as for a Kubernetes publication, supplies the fingerprint itself by rendering.
             subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
             other.insert(0, f"{subject} changed")
         other += _dependency_differences(dependency_keys(old), dependency_keys(new))
@@ -274,6 +296,7 @@ def changed_inputs(
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
     before = keyed_spec(driver, old, recorded.inputs.sources)
     after = keyed_spec(driver, new, inputs.sources)
+    # Each field is a sign and a JSON pointer, such as `~/command`.
     fields = tuple(_field_differences(before, after, ""))
     values = tuple(
         ValueChange(pointers.field_path(pointer, "spec"), _value_text(before, pointer), _value_text(after, pointer))
@@ -310,6 +333,7 @@ def _dependency_differences(before: Mapping[UnitAddress, str], after: Mapping[Un
 
 
 def _field_differences(before: object, after: object, pointer: str) -> Iterator[str]:
+    """Yield the pointers of the added (`+`), removed (`-`) and changed (`~`) values."""
     pairs = _children(before, after)
     if pairs is None:
         if canonical_json(before) != canonical_json(after):  # as in execution keys, 1 equals 1.0 but not true

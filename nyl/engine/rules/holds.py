@@ -1,8 +1,14 @@
 """Apply and lift holds, and record the repair of a held unit with `nyl exec`.
 
-A repair is recorded before the tool starts, and the first execution after the hold is lifted requires explicit approval
-of its plan. A command that turns out to leave the unit's state unchanged is not a repair, so its record is withdrawn.
-See docs/operations/teardown.md.
+Suppose that a person holds `db`, and a commit then changes it. `apply_hold` stores the unit's lifecycle state in
+`hold.before`, and `with_pending` records the waiting change in `hold.pending`. `nyl resume` calls `lift_hold`.
+
+A unit can also be held before its first run or after its removal, so that no run creates it. Its document then has no
+incarnation, which means that its `uid` is None.
+
+A *repair* is a command such as `terraform state rm`. It is recorded before the tool starts, and the first execution
+after the hold requires explicit approval of its plan. If the command turns out to leave Terraform's state unchanged,
+the record is withdrawn. See docs/operations/teardown.md.
 """
 
 import shlex
@@ -96,7 +102,10 @@ def hold_unrecorded_unit(environment: str, unit: str, hold: Hold, declared: Decl
 
 
 def lift_hold(document: DesiredUnit) -> DesiredUnit:
-    """Lift a hold, returning the unit to its previous lifecycle state or its pending deletion."""
+    """Lift a hold. A unit with a deletion, even one requested during the hold, continues it.
+
+    Any other unit becomes a tombstone or active again, as it was before.
+    """
     if document.lifecycle is not LifecycleState.HELD:
         return document
     return replace(document, lifecycle=_after_hold(document), hold=None)
@@ -114,10 +123,10 @@ def held_without_incarnation(document: DesiredUnit, hold: Hold) -> DesiredUnit:
 
 
 def with_pending(document: DesiredUnit, wanted: HeldDeclaration) -> DesiredUnit:
-    """Record the change that will apply when a held unit is resumed.
+    """Store in `hold.pending` the change that will apply once the hold is lifted.
 
-    The record is kept if the change is the same at a later commit, or if the key is unknown. For a unit without an
-    incarnation, the pending change is its creation.
+    `wanted` is the unit as the source commit declares it. For a unit without an incarnation, the pending change is its
+    creation.
     """
     hold = document.hold
     if document.lifecycle is not LifecycleState.HELD or hold is None:
@@ -150,7 +159,10 @@ def held_detail(document: DesiredUnit | None, observed: ObservedUnit | None, obs
 
 
 def same_configuration(prepared: DesiredUnit, now: DesiredUnit) -> bool:
-    """Return whether the documents are equal apart from holds and deletions."""
+    """Return whether a held unit is unchanged since `nyl exec` prepared its checkout from the document `prepared`.
+
+    The details of its hold, and a deletion that waits for the hold, may differ.
+    """
     return replace(prepared, hold=None, deletion=None) == replace(now, hold=None, deletion=None)
 
 
@@ -185,7 +197,10 @@ def repair_approval_reason(repair: Repair | None) -> str:
 
 
 def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
-    """Return a repair's arguments for Git. An import's ID is omitted, because that of a `random_id` is its secret."""
+    """Return a repair's arguments as nyl's state stores them.
+
+    The ID in `import ADDRESS ID` is omitted, because the ID of a `random_id` resource is its secret value.
+    """
     words = [argument for argument in arguments if not argument.startswith("-")]
     is_import = len(words) > 1 and words[0] == "import"
     if kind in TERRAFORM_KINDS and is_import:
@@ -204,7 +219,8 @@ def describe_repair(repair: Repair) -> str:
 def require_repairable(snapshot: StateSnapshot, unit: str, runs_natively: Callable[[DesiredUnit], bool]) -> DesiredUnit:
     """Return the desired document of the unit to repair.
 
-    Raises NYL-UNIT-UNKNOWN, or NYL-EXEC-REFUSED if the unit is not held, has no incarnation or has no native tool.
+    `runs_natively` returns whether the unit's driver has a tool for `nyl exec`, such as `terraform`. Raises
+    NYL-UNIT-UNKNOWN, or NYL-EXEC-REFUSED if the unit is not held, has no incarnation or has no such tool.
     """
     document = snapshot.desired.get(unit)
     environment = snapshot.environment
@@ -263,6 +279,7 @@ def _was_tombstone(document: DesiredUnit) -> bool:
 def _pending_change(
     document: DesiredUnit, wanted: HeldDeclaration, recorded: PendingChange | None
 ) -> PendingChange | None:
+    """Return the removal, new kind or new execution key that waits for a hold. `recorded` is the previous result."""
     if wanted.kind is None:
         has_already_left = document.deletion is not None or _was_tombstone(document)
         if has_already_left:
@@ -271,6 +288,7 @@ def _pending_change(
     if wanted.kind != (document.unit.api_version, document.unit.kind):
         return _earliest(recorded, PendingChange(wanted.source_commit, deletion=DeletionReason.KIND_CHANGE))
     if wanted.key is None:
+        # Without a key, a recorded update is kept. A recorded deletion is not, because the unit is declared again.
         return recorded if recorded and recorded.deletion is None else None
     if wanted.key == document.execution_key:
         return None

@@ -1,7 +1,15 @@
-"""A run's view of the state: the snapshot it read, with renames applied, overlaid with its own results.
+"""The *ledger* is a run's view of the state: the snapshot that it read, with its own results on top.
 
-Renames are decided from `spec.movedFrom` and the units' former names. A run works with the new names from the start,
-and stores them with its transition commit.
+Suppose that a run executes `db`, whose output `app` reads. The new receipt is not on the state's branches yet, but
+`Ledger.observed_of("db")` already returns it. A ledger is used in this order:
+
+1. `find_renames` matches leaving units with new ones. After `Ledger.overlay`, the run works with the new names.
+2. `Ledger.settle` imports the results of dead runs.
+3. The run adds its own results to `desired` and `results`, and reads units with `desired_of` and `observed_of`.
+4. `written_documents`, `with_renames` and `consumed_refs` supply the transition commit.
+
+An *attempt* is an execution that has started since a unit's last receipt, and so may have changed its resources. The
+desired document records the attempts until a newer receipt makes them *void*.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
@@ -46,7 +54,7 @@ NamesInHistory = Callable[[DesiredUnit], Set[str] | None]
 
 
 class LookAlike(Struct, frozen=True):
-    """The unit that a leaving unit resembles."""
+    """A unit that resembles a leaving one, as after a rename without `movedFrom`."""
 
     unit: RenderedUnit
     shares_resources: bool
@@ -72,13 +80,15 @@ class Ledger(Struct, dict=True):
     desired: dict[str, DesiredUnit] = {}
     """Desired documents that this run wrote or will write."""
     results: dict[str, Checkpoint] = {}
+    """Each unit's newest result, if this run obtained or imported one."""
     holds: dict[str, Hold] = {}
     """Holds sent to this run or to the dead runs that it imports."""
     takeover: Takeover = field(default_factory=Takeover)
+    """The dead runs that this run imports, and their results that are still to be imported."""
     dropped: set[str] = field(default_factory=set)
-    """Units whose files are deleted. A unit that is also in `desired` keeps that held document."""
+    """Units whose records this run deletes. One that is also in `desired` keeps that document, for its hold."""
     inspected: dict[str, InspectOutcome] = {}
-    """This run's inspection results for uncertain units."""
+    """Uncertain unit -> what its driver found when this run inspected its resources."""
     replanned: dict[str, str] = {}
     """Digests of changes planned in this run that differ from the approved ones."""
     renames: Mapping[str, str] = {}
@@ -94,11 +104,11 @@ class Ledger(Struct, dict=True):
     dependencies: dict[str, Dependencies] = {}
     """The declared dependencies of the units that have been resolved."""
     rechecked: dict[str, Mapping[str, Attestation]] = {}
-    """Unit -> the results of this run's check of its outdated attestations, which may be none."""
+    """Unit -> the results of repeating its outdated attestations in this run. Empty if the check had no result."""
     restored: dict[str, ObservedUnit] = {}
     """The results that this run took from the state's history, and did not obtain itself."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """Removed script that a rollback declares again -> the newer units that may have replaced it."""
+    """Script -> the newer units that may have replaced it. Set if a rollback's commit still has a removed script."""
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -122,14 +132,14 @@ class Ledger(Struct, dict=True):
         return {**kept, **self.desired}
 
     def take_back(self, units: Iterable[str], before: Mapping[str, DesiredUnit]) -> None:
-        """Restore the units' desired documents from `before`, or else from the snapshot."""
+        """Undo changes to the units' desired documents. `before` is an earlier copy of `self.desired`."""
         for unit in units:
             self.desired.pop(unit, None)
             if unit in before:
                 self.desired[unit] = before[unit]
 
     def restore(self, document: DesiredUnit, result: Checkpoint) -> None:
-        """Record a released unit again."""
+        """Bring back a released unit's records from the state's history, so that it does not run a second time."""
         name = document.unit.name
         self.desired[name] = document
         self.results[name] = result
@@ -144,7 +154,7 @@ class Ledger(Struct, dict=True):
             self.desired[unit] = kept
 
     def remove(self, unit: str) -> None:
-        """Delete a unit's records, keeping a held document if its deletion requested a hold."""
+        """Finish a unit's deletion: `drop` it, but keep a held document if its teardown request included a hold."""
         self.drop(unit, after_removal(self.desired_of(unit)))
 
     def observed_of(self, unit: str) -> ObservedUnit | None:
@@ -194,7 +204,7 @@ class Ledger(Struct, dict=True):
     def write_holds(self, declared: DeclaredKinds) -> None:
         """Apply the holds that the run received, even to units that it has already finished.
 
-        A unit that the run removed keeps its last document, held without an incarnation.
+        A unit that the run removed keeps its last document, held and without a uid, so that no run recreates it.
         """
         for name, hold in self.holds.items():
             unit = self.renames.get(name, name)
@@ -206,7 +216,10 @@ class Ledger(Struct, dict=True):
                 self.desired[unit] = ensure_held(self.snapshot.environment, unit, recorded, hold, declared)
 
     def settle(self, unit: str, key: str | None) -> None:
-        """Import a dead run's pending result for a unit. `key` is None if the unit has no execution key."""
+        """Import the result that a dead run left for a unit, if any.
+
+        `key` is the unit's current execution key, or None if it has none. It shows whether the result is outdated.
+        """
         settled = self.takeover.settle(unit, key, self.snapshot)
         if settled is None:
             return
@@ -234,6 +247,7 @@ class Ledger(Struct, dict=True):
         observed = self.observed_of(unit)
         recorded = self.desired_of(unit)
         uid = recorded.unit.uid if recorded else None
+        # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have one that its spec does not allow.
         allows_empty = recorded is not None and predates_empty_secret_check(recorded, observed)
         if observed is None or observed.receipt is None:
             return ReceiptFacts(uid=uid, allows_empty_secrets=allows_empty)
@@ -262,7 +276,7 @@ class Ledger(Struct, dict=True):
         )
 
     def overlay(self, snapshot: StateSnapshot) -> "Ledger":
-        """Return a ledger with the same results over a newer snapshot."""
+        """Return a ledger with the same results over another snapshot, to which it applies the renames."""
         if not self.renames:
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
@@ -281,7 +295,10 @@ def find_renames(
 ) -> dict[str, str]:
     """Map old to new names for the renames that are not recorded yet. Raises NYL-MOVE-INVALID.
 
-    `dead` contains the unimported runs, with their units under the stored names.
+    `units` is the ownership set. `dead` contains the unimported runs, with their units under the stored names.
+
+    Usually the state has `db`, and `units` has `store` with `movedFrom: db`. If that commit is later reverted, `db` has
+    no `movedFrom`, but the record of `store` lists `db` as a former name. Both cases are found, in this order.
     """
     desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
@@ -321,7 +338,10 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
 
 def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
-    """Give renamed or moved units the attempts of the records that they replace in `target`."""
+    """Give renamed or moved units the attempts and failures of the records that they replace in `target`.
+
+    A unit may already have failed under its new name, and that attempt may have had effects.
+    """
     desired = dict(moved.desired)
     observed = dict(moved.observed)
     for unit in desired.keys() & set(units):
@@ -347,6 +367,7 @@ def written_documents(
     observed: dict[str, ObservedUnit | None] = {name: None for name in dropped if name in before.observed}
     results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
     for name, result in results.items():
+        # A missing document counts as an empty one, so an empty result creates no file.
         empty = ObservedUnit(result.unit)
         if before.observed.get(name, empty) != result:
             observed[name] = result
@@ -379,7 +400,10 @@ def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) 
 
 
 def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
-    """Return the environment's record at the last imported reconcile's commit, or None if unchanged."""
+    """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
+
+    `override` is the record to store with it if --source has replaced the environment's usual commit.
+    """
     record = ledger.snapshot.environment_record
     commits = reconciled_commits(ledger.takeover.runs)
     if record is None or not commits:
@@ -392,7 +416,10 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
 
 
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:
-    """Return the refs of dead runs that `run` deletes or keeps as evidence with its transition."""
+    """Return the refs of dead runs that `run` deletes with its transition commit.
+
+    A ref with the result of an uncertain unit is `retired`: it is kept as *evidence*, which `nyl recover` can accept.
+    """
     snapshot = ledger.snapshot
     after = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
     return Consumption(
@@ -405,6 +432,7 @@ def consumed_refs(ledger: Ledger, run: str) -> Consumption:
 def _documents_with_dead_runs(
     state: StateSnapshot, dead: Mapping[str, RunRef]
 ) -> tuple[dict[str, DesiredUnit], dict[str, ObservedUnit | None]]:
+    """Return the state's desired and observed documents, with the dead runs' newest ones on top."""
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
     for name, (newest, *_) in inherited_entries(dead, breaks=()).items():
@@ -417,12 +445,16 @@ def _documents_with_dead_runs(
 def _names_before_dead_runs(
     state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
+    """Map each name on a dead run's ref to the stored name of the same uid. They differ if the run renamed the unit."""
     name_by_uid = {doc.unit.uid: name for name, doc in desired.items()}
     return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
 
 
 def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], started_from: str | None) -> list[str]:
-    """Return the leaving units that a unit's `movedFrom` lists, preferring those with an incarnation."""
+    """Return the leaving units that a unit's `movedFrom` lists and that have an incarnation, or else the last one.
+
+    `started_from` is the unit's stored name according to a dead run.
+    """
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
     if not listed and started_from is not None and started_from in leaving:
@@ -443,6 +475,8 @@ def _units_sharing_a_name(
         return [unit for unit in candidates if not {unit.name, *unit.former_names}.isdisjoint(names)]
 
     found = having(former_names(document))
+    # The source history reveals a rename that the environment skipped. It is not searched for a tombstone, unless that
+    # was only *spared*: a commit such as a hotfix lacks the unit, but did not remove it.
     is_retained_for_good = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
     if found or history is None or is_retained_for_good:
         return found
@@ -454,11 +488,13 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, ownership_set:
         return False
     if unit.name not in ownership_set:
         return True
-    # A name that the environment already had next to the leaving unit was reused for something else.
+    # The environment already had this name next to the leaving unit, so it was reused for something else, unless a
+    # `movedFrom` suggests otherwise.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 
 def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment: str) -> tuple[str, str] | None:
+    """Return the problem and its fix if another of the `moves` has the same old or new name."""
     for other_old, other_new in moves:
         if other_old == old and other_new != new:
             return f"unit {other_new} also has one of its former names", f"add `movedFrom: {old}` to one of the two"
@@ -476,7 +512,7 @@ def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment
 
 
 def _conflict(unit: RenderedUnit, previous: DesiredUnit, *, occupied: bool) -> tuple[str, str] | None:
-    """Return the problem that prevents a rename, and its fix."""
+    """Return the problem that prevents a rename, and its fix. The new name is `occupied` if it has a result to lose."""
     old = previous.unit
     forget = Sentence(
         "remove `spec.movedFrom`, run ",

@@ -1,4 +1,12 @@
-"""Lifecycle transitions of recorded units as the ownership set changes.
+"""Change a recorded unit's lifecycle state as it leaves or rejoins the ownership set.
+
+Suppose that a commit deletes the file of `cache`. `decide_lifecycle` changes its state from ACTIVE to DELETING, and
+back if the file is restored before the teardown starts. The other functions record or query a deletion's progress.
+
+    ACTIVE    in the ownership set. Becomes DELETING if it leaves or changes its kind, or through `nyl teardown`.
+    DELETING  `document.deletion` says why. Ends with the deletion of its record, or becomes RETAINED.
+    RETAINED  a tombstone. Becomes ACTIVE if it is declared again with the same kind.
+    HELD      frozen in one of the other states, which `document.hold.before` stores.
 
 See docs/operations/teardown.md. `rules.teardown` decides whether a teardown may start.
 """
@@ -29,6 +37,7 @@ Kind = tuple[str, str]
 """apiVersion and kind."""
 
 _CAUSED_BY_SOURCE = (DeletionReason.OMISSION, DeletionReason.KIND_CHANGE)
+"""The deletions that a commit causes. The others are requested, as with `nyl teardown`."""
 
 
 class LifecycleChange(Enum):
@@ -40,7 +49,7 @@ class LifecycleChange(Enum):
     KIND_CHANGED = "kind-changed"
     """The name is now declared with another kind; its deletion begins."""
     SUCCESSOR_CHANGED = "successor-changed"
-    """It is still being deleted, and a unit with the same resources was added or removed."""
+    """The unit is still being deleted, and has gained or lost a successor; see `with_successor`."""
     RETURNED = "returned"
     """The unit is declared again before its teardown started."""
     ADOPTED = "adopted"
@@ -114,6 +123,7 @@ def is_tombstone(document: DesiredUnit) -> bool:
     if document.lifecycle is LifecycleState.RETAINED:
         return True
     was_retained_before_hold = document.hold is not None and document.hold.before is LifecycleState.RETAINED
+    # A teardown can be requested during the hold.
     return was_retained_before_hold and document.deletion is None
 
 
@@ -123,7 +133,10 @@ def is_in_progress(document: DesiredUnit) -> bool:
 
 
 def is_partly_removed(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether a teardown failed or waits after its first effect. An uncertain one may have only planned."""
+    """Return whether a teardown is known to have had effects: it failed while executing, or continues in a later run.
+
+    Being uncertain is not enough, because the run may have died while it was still planning.
+    """
     if observed is None or not is_in_progress(document):
         return False
     is_waiting = observed.teardown is not None
@@ -139,7 +152,11 @@ def is_permitted(document: DesiredUnit) -> bool:
 
 
 def with_successor(move: LifecycleTransition, successor: str | None) -> LifecycleTransition:
-    """Record the unit that a pending teardown would damage, because later runs cannot detect that it was new."""
+    """Record a leaving unit's *successor*: a declared unit that appears to manage the same resources.
+
+    Suppose that `db` is renamed to `store` without `movedFrom`. The teardown of `db` would destroy the resources of
+    `store`, so --allow-teardown skips it. The name is stored, because later runs cannot detect that `store` was new.
+    """
     document = move.document
     if document is None or document.lifecycle is not LifecycleState.DELETING or is_permitted(document):
         return move
@@ -150,7 +167,7 @@ def with_successor(move: LifecycleTransition, successor: str | None) -> Lifecycl
 
 
 def successor_of(document: DesiredUnit) -> str | None:
-    """Return the unit that --allow-teardown protects by skipping this one. An explicit teardown overrides it."""
+    """Return the recorded successor, unless the teardown was requested or has started anyway."""
     return document.deletion.successor if document.deletion and not is_permitted(document) else None
 
 
@@ -170,13 +187,17 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     """Return a document as it was before its teardown was requested or started. A hold is kept."""
     deletion = document.deletion
     assert deletion is not None
+    # `nyl teardown --all` is a DECOMMISSION. For declared units, it sets `deletion.hold`, which holds them afterwards.
     is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
     if deletion.reason in _CAUSED_BY_SOURCE:
+        # The commit's removal still stands, so the teardown is pending again.
         pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False)
         restored = replace(document, lifecycle=LifecycleState.DELETING, deletion=pending, hold=None)
     elif deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared:
+        # `nyl teardown` was run on a declared unit.
         restored = mark_active(document)
     else:
+        # It was run on a tombstone. `mark_active` only serves to clear `hold` and `twin`.
         restored = mark_retained(mark_active(document), document.spared_since)
     return apply_hold(restored, document.hold) if document.hold else restored
 
@@ -193,7 +214,11 @@ def abandon_command(unit: UnitIdentity) -> str:
 
 
 def mark_retained(document: DesiredUnit, spared_since: str | None = None) -> DesiredUnit:
-    """Turn a document into a tombstone. With `spared_since`, a later commit can still remove the unit."""
+    """Turn a document into a tombstone.
+
+    Pass `spared_since` if the source commit, such as a hotfix, lacks the unit but did not remove it. It is the last
+    deployed commit that declared the unit. A later commit that does remove such a unit can still have it torn down.
+    """
     return replace(document, lifecycle=LifecycleState.RETAINED, deletion=None, spared_since=spared_since)
 
 
@@ -214,5 +239,5 @@ def mark_deleting(document: DesiredUnit, reason: DeletionReason, effect: Leaving
 
 
 def mark_active(document: DesiredUnit) -> DesiredUnit:
-    """Mark a document as active."""
+    """Mark a document as active, and clear its hold and the fields that only a leaving or retained unit has."""
     return replace(document, lifecycle=LifecycleState.ACTIVE, deletion=None, hold=None, twin=None, spared_since=None)

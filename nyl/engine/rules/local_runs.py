@@ -1,6 +1,11 @@
-"""Turn the runs in a state's local copy into run refs, so that a remote which has moved imports them as saved runs.
+"""Publish the results of `--local` runs after the state on the remote has changed too.
 
-A run ref can contain results and holds. `rules.takeover` decides their outcome, as it does for any dead run.
+Suppose that the Git host is down, and a person deploys with `--local`, which records the results only in the clone. If
+CI deploys before that person runs `nyl state publish`, the two histories of the state have diverged. The command then
+pushes each local run as a run ref, and the next run imports it like a dead run (see `rules.takeover`).
+
+`as_run_ref` and `lasting_holds` build what is pushed. The other public functions supply the steps that the command
+prints: which units to retry, and how to keep a commit that a local rollback *chose* with --source.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -17,7 +22,10 @@ ReadArtifact = Callable[[StateSnapshot, str, str], Data]
 
 
 def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
-    """Return the run ref that a local run would have left if it had stopped before its transition commit."""
+    """Return the run ref that a local run would have left if it had stopped before its transition commit.
+
+    Its `commit` is empty, because the ref has yet to be written.
+    """
     desired: dict[str, DesiredUnit] = {}
     checkpoints: dict[str, Checkpoint] = {}
     for unit, document in _removed_units(run):
@@ -29,7 +37,7 @@ def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
         checkpoints[unit] = _checkpoint(run.after, unit, read_artifact)
         if observed.receipt and observed.receipt.run == run.record.run and observed.receipt.approval:
             approvals[unit] = observed.receipt.approval
-    # Holds are sent separately, because the remote or a later local operation may have lifted these.
+    # The remote or a later local operation may have lifted a document's hold, so only `lasting_holds` are sent.
     desired = {unit: lift_hold(document) for unit, document in desired.items()}
     return RunRef(commit="", record=replace(run.record, approvals=approvals), desired=desired, checkpoints=checkpoints)
 
@@ -64,8 +72,12 @@ def leaves_chosen_commit(runs: Mapping[str, RunRef]) -> bool:
 
 
 def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[str, list[str]]:
-    """Return the commits that --source selected, as for a rollback, each with the units that last ran from it."""
-    # An import at the rollback's commit would make the results of the later fix uncertain.
+    """Return the commits that --source selected, as for a rollback, each with the units that last ran from it.
+
+    The printed steps reconcile these units with that --source again, so that the rollback is kept.
+    """
+    # A reconcile imports a result as a receipt only if its own commit has the same inputs. At the rollback's commit,
+    # the results of a later fix would become uncertain.
     if leaves_chosen_commit(runs):
         return {}
     chosen: dict[str, list[str]] = {}
@@ -79,23 +91,30 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
 
 
 def _newest_entries(runs: Mapping[str, RunRef]) -> dict[str, DeadRunEntry]:
+    """Return the last thing that the runs recorded for each unit: a start record or a checkpoint."""
     return {unit: entries[0] for unit, entries in inherited_entries(runs, breaks=()).items()}
 
 
 def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
-    """Yield the last documents of the incarnations that were torn down, released or forgotten."""
+    """Yield the last documents of the incarnations that were torn down, released or dropped by `nyl state forget`.
+
+    A uid identifies an incarnation, also across a rename. A document without a uid has none.
+    """
     earlier_uids = {document.unit.uid for document in run.before.desired.values()}
     uid_after = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
     for unit, document in run.before.desired.items():
         if document.unit.uid is None or document.unit.uid in uid_after.values():
             continue
-        # A renamed unit may have replaced this record. The importer repeats that rename.
+        # Skip a name that another existing unit was renamed to. The importing run repeats that rename.
         if unit not in uid_after or uid_after[unit] not in earlier_uids:
             yield unit, document
 
 
 def _new_results(run: LocalRun) -> Iterator[tuple[str, ObservedUnit]]:
-    """Yield the observed documents with a new receipt, condition, teardown wait or repair. A rename is not a result."""
+    """Yield the observed documents with a new receipt, condition, unfinished teardown or repair by `nyl exec`.
+
+    Documents are matched by uid, so a rename is not a result.
+    """
     earlier = {observed.unit.uid: _results(observed) for observed in run.before.observed.values()}
     for unit, observed in run.after.observed.items():
         known = earlier.get(observed.unit.uid, [])
@@ -121,4 +140,5 @@ def _checkpoint(state: StateSnapshot, unit: str, read_artifact: ReadArtifact) ->
 
 
 def _holds(state: StateSnapshot) -> dict[str, Hold]:
+    """Return the holds by unit. `pending`, the change that waits for a hold, can differ while the hold is the same."""
     return {unit: replace(document.hold, pending=None) for unit, document in state.desired.items() if document.hold}
