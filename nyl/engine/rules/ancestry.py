@@ -1,7 +1,11 @@
-"""Keep an outdated source commit from undoing newer work.
+"""Keep a run from acting on a source commit that is behind its branch, or behind the deployed commit.
 
-`undone_work` compares the source commit with a newer commit of its branch, which may not be deployed yet. `keeps_unit`
-limits a commit that may go back, such as a hotfix.
+The *tip* is the newest commit of the branch. If one commit removes `cache` and the tip restores it, a late job for the
+first commit must not tear `cache` down. `undone_work` lists such work, and `superseded_error` stops the run.
+
+A person may also deploy an older commit on purpose. If a hotfix branched off before `cache` was added, it lacks `cache`
+but never removed it. `keeps_unit` then *spares* the unit: it is retained instead of torn down, until
+`removes_spared_unit` finds a commit that does remove it.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
@@ -27,22 +31,25 @@ class Relation(Enum):
     """How a source commit relates to a recorded commit."""
 
     CONTAINS = auto()
+    """The source commit is the recorded one, or a descendant of it."""
     OLDER = auto()
+    """The source commit is an ancestor of the recorded one, as in a rollback."""
     DIVERGED = auto()
     UNKNOWN = auto()
     """The recorded commit or its history is unavailable."""
 
 
 class UnitVersion(Struct, frozen=True):
-    """A unit's own inputs: its unresolved spec without neutral fields, and its files. Empty if it does not exist."""
+    """A unit's spec and files in one commit. Both are empty if the unit does not exist there."""
 
     spec: Mapping[str, Any] = {}
+    """The fields that count in the execution key, with unresolved references."""
     files: Mapping[tuple[str, str], tuple[str, bool]] = {}
-    """Each file's digest and executable bit, by source field and path."""
+    """Each file's digest and executable bit, by the spec field that includes the file and by path."""
 
 
 class Execution(Struct, frozen=True):
-    """A unit that would run, and whether its own inputs equal those of its receipt."""
+    """A unit that would run, and whether its spec and files equal those of its receipt."""
 
     kind: Kind
     unchanged_at_source: bool
@@ -71,21 +78,24 @@ class TipUnits(Struct, frozen=True):
 
 
 def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
-    """Return whether a source commit asks for neither a unit's teardown nor an older version of a forward-only unit.
+    """Return whether a deployed unit stays as it is, although the source commit lacks it or has another version.
 
-    A diverged commit asks only for the changes on its side of the merge base, which `is_changed` looks for. Deploying
-    an ancestor is a deliberate rollback, and spares only forward-only units.
+    Callers ask this before a teardown, and before they run a unit with `forwardOnly: true`, such as a migration.
+    `is_changed` returns whether the source commit's own branch, such as a hotfix, has removed or edited the unit.
     """
     if relation is Relation.CONTAINS:
         return False
+    # Deploying an ancestor is a deliberate rollback, which spares only forward-only units.
     if relation is Relation.OLDER:
         return is_forward_only
+    # A diverged commit asks only for its own changes. The same applies if the history is unknown.
     return not is_changed()
 
 
 def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> bool:
-    """Return whether a source commit that lacks a spared unit has removed it.
+    """Return whether a later source commit removes a spared unit, and does not merely lack it too.
 
+    `relation` compares it with the last deployed commit that declared the unit, and `is_changed` is as in `keeps_unit`.
     A rollback or an unknown history decides nothing, so the unit stays until a commit does.
     """
     if relation is Relation.DIVERGED:
@@ -127,7 +137,8 @@ def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
 def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion) -> tuple[str, ...]:
     """Return the files and fields that changed between two versions, and that `other` has as they were before.
 
-    Absence counts as a version, so this includes a file that was added and that `other` lacks.
+    If `size` is 1 in `before`, 2 in `after` and 1 in `other`, the result is `spec.size`. If it is 3 in `other`, the
+    result is empty. A file that `after` added and that `other` lacks counts too.
     """
     files: list[str] = []
     for key in sorted({*before.files, *after.files}):
@@ -142,13 +153,15 @@ def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion)
 def reverted_changes(earlier: Sequence[UnitVersion], source: UnitVersion, later: UnitVersion) -> tuple[str, ...]:
     """Return the files and fields that a run would change, and that `later` has restored to an earlier version.
 
-    `earlier` goes back in time and ends with the deployed version. The others count too, because the revert of the
-    second of two undeployed changes restores the first.
+    `earlier` has the versions before `source`, newest first, and ends with the deployed one. Suppose that `size: 1` is
+    deployed, and that two commits raise it to 2 and then to 3, which is `source`. Reverting only the second commit
+    restores 2, so `later` is compared with every earlier version.
     """
     if not earlier:
         return ()
     deployed = earlier[-1]
     restored = {change for version in earlier for change in missing_changes(before=version, after=source, other=later)}
+    # The deployed version lacks all of the run's changes, so this lists them.
     pending = missing_changes(before=deployed, after=source, other=deployed)
     return tuple(change for change in pending if change in restored)
 
@@ -165,13 +178,16 @@ def superseded_error(environment: str, source: str, tip: str, undone: list[str])
 
 
 def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
-    """Build the warning for destructive work that is left to the tip's run. Without a unit, the tip is invalid."""
+    """Build the warning for destructive work that is left to the tip's run.
+
+    Omit `unit` to report that the tip is invalid: its configuration has an error, so that its own run fails.
+    """
     fix = newer_commit_step(environment) if unit else invalid_tip_step(environment)
     return Diagnostic(Code.SOURCE_SUPERSEDED, message, fix, Severity.WARNING, environment, unit)
 
 
 def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
-    """If the tip is invalid, give its fix to the units that wait for its run, because that run fails."""
+    """If the tip is invalid, advise correcting it in the warnings of all units that wait for its run."""
     warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
     is_tip_invalid = any(each.unit is None for each in warnings)
     if not is_tip_invalid:
@@ -181,7 +197,7 @@ def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) ->
 
 
 def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Diagnostic:
-    """Build the warning for a unit that is spared because the source commit does not ask for its teardown."""
+    """Build the warning for a spared unit."""
     return Diagnostic(
         Code.TEARDOWN_SKIPPED,
         f"unit {unit} of {environment} is retained instead of torn down: it was deployed from commit {recorded[:12]}, "
@@ -197,6 +213,7 @@ def kept_warning(environment: str, unit: str, source: str, recorded: str) -> Dia
 
 
 def _missing_fields(before: object, after: object, other: object, pointer: str) -> Iterator[str]:
+    """Yield the JSON pointers of `missing_changes`. Mappings and lists are compared member by member."""
     if _is_same(before, after):
         return
     in_before, in_after, in_other = map(_members, (before, after, other))

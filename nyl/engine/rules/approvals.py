@@ -1,11 +1,14 @@
 """Decide whether an approval authorizes an execution or teardown, and identify who gave it.
 
-An approval, such as `--approve [environment/]unit[=digest]`, is bound to one execution key and, if it has a digest, to
-one change.
+Suppose that `db` has `approval: manual`, and a person passes `--approve prod/db=DIGEST`:
 
-The approver is identified for the audit record, not for access control. The identity options take precedence.
-Otherwise, CI uses the project's lookup, then the CI system's lookup, then the anonymous run; a workstation uses the Git
-user. See docs/guide/approvals.md.
+1. `approvals_by_environment` parses the options into `Approvals`.
+2. `ApproverSources` identifies the person, for the audit record and not for access control.
+3. When the run starts, it binds each approval to the unit's execution key. The result is a `Consent`.
+4. Before `db` starts, `missing_approval` checks that the `Consent` still applies. If not, it returns a `Stop`, which
+   is the reason that a unit does not proceed.
+
+The digest is compared later, when the unit's plan exists; see `permissions.py` and docs/guide/approvals.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,8 +37,11 @@ class ApprovalSubject(Struct, frozen=True):
     """An execution or teardown that may require approval."""
 
     key: str
+    """The unit's execution key."""
     uid: str | None = None
+    """The incarnation to tear down, or None for an execution."""
     policy: ApprovalPolicy | None = None
+    """The unit's `spec.approval`."""
     replanned: str | None = None
     """The digest of the change planned in this run, if it differs from the approved one."""
     repaired: bool = False
@@ -49,7 +55,7 @@ class Approvals(Struct, frozen=True):
     """Unit -> the reviewed change's digest, if one was given."""
     everything: bool = False
     copied: frozenset[str] = frozenset()
-    """The units whose digest CI copied from a plan, so that no person has approved it."""
+    """The units whose digest CI copied from a plan. No person has approved it, so it waives no failed policy."""
 
     @property
     def any(self) -> bool:
@@ -67,7 +73,7 @@ class ApproverIdentity(StrEnum):
     VERIFIED = "verified"
     """From a lookup."""
     UNVERIFIED = "unverified"
-    """No reviewer of the CI run is known. The approver is the user who started it, if any."""
+    """No reviewer of the CI run is known. `by` is whoever started a manual run on GitHub, and otherwise empty."""
 
 
 class ApproverQuery(Struct, frozen=True):
@@ -112,20 +118,21 @@ class ApproverLookup(Protocol):
 
 
 class ApproverSources(Struct, frozen=True):
-    """An invocation's sources of approver identity."""
+    """Identifies the approver from the command line, or else from the Git user or, in CI, from a lookup."""
 
     user: Identity
     """The Git user or --author."""
     ci_run: str | None
     """The CI run; None on a workstation."""
     asserted_by: tuple[str, ...] = ()
+    """The names passed to --approved-by."""
     asserted_source: str | None = None
     lookups: tuple[ApproverLookup, ...] = field(default=())
-    """Tried in order, in CI only."""
+    """Tried in order, in CI only: the program in `approval.lookup` of nyl.toml, then the CI system's API."""
 
     @property
     def asks(self) -> bool:
-        """Whether a potentially slow lookup will run."""
+        """Whether calling this object will run a lookup, which may be slow."""
         return bool(self.lookups) and self.ci_run is not None and not self._asserted
 
     @property
@@ -147,22 +154,24 @@ class ApproverSources(Struct, frozen=True):
 
 
 def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:
-    """Return whether the approval covers the subject."""
+    """Return whether the approval would let the subject proceed if it required one, even if it does not."""
     return missing_approval(subject, approval, need=MANUAL_APPROVAL) is None
 
 
 def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: Stop | None) -> Stop | None:
     """Return why the subject awaits approval, or None if it may proceed.
 
-    `need` is the reason that approval is required, if any. An approval with a digest is enforced even without one.
+    `need` is the stop that applies without an approval, or None if the subject requires no approval.
     """
     if subject.replanned is not None:
         return plan_differs(subject.replanned)
     if approval is None:
         return need
+    # An approval with a digest limits the unit to that change, even if the unit requires no approval.
     if need is None and approval.digest is None:
         return None
     has_approved_inputs = (approval.key, approval.uid) == (subject.key, subject.uid)
+    # With --plan, a unit that waits for a producer is approved before it has a key. The plan limits its inputs instead.
     if not (has_approved_inputs or approval.covers_any_key):
         requirement = need.text if need else "the approval is limited to one change"
         changed = phrased(
@@ -172,6 +181,7 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
     if approval.digest is not None:
         return None
+    # After `nyl exec`, the text of `need` already asks for a digest.
     if subject.repaired:
         return need
     if subject.policy is not None and subject.policy.require_digest:
@@ -193,7 +203,7 @@ def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> 
 
 
 def approval_stop(cause: Cause, text: str) -> Stop:
-    """Return a stop that --approve lifts."""
+    """Return a stop that the user can end with --approve."""
     return Stop(cause, text, GrantedOptions(approval=True))
 
 

@@ -1,7 +1,21 @@
-"""Determine what may exist of a unit: its last success, and every attempt that has started since.
+"""Determine which of a unit's resources may exist: those of its last success, and of every attempt since.
 
-Neither the newest declaration nor the receipt describes that after a failure. Each start record therefore carries it in
-`attempts`, which survives a killed run and `nyl recover --retry`. A newer receipt voids it.
+An *attempt* is an execution that has not led to a receipt. Suppose that a script has created bucket A. A commit changes
+it to bucket B, and that execution fails halfway. The desired document now describes only B, and the receipt only A,
+but both may exist. Each start record therefore has the field `attempts`, which survives a killed run and
+`nyl recover --retry`:
+
+    started          whether any attempt may have had effects
+    succeeded        the desired document of the last success, here the one with A
+    producers        the producers of that success and of the attempts
+    source_commit    the commit of the last attempt
+    other_teardown   whether an attempt had other `TEARDOWN_INPUTS`, so that the teardown warns about leftovers like B
+    versions         in a preview, the documents of a script's attempts, so that each can be torn down
+
+`start_record` writes the field, and `without_start` takes that back if the execution had no effect. The field names the
+receipt that it follows, and a newer receipt makes it void. Always read it with `attempts_of`, which checks that.
+
+In this module, `document` is a unit's desired document, and `observed` has its receipt and condition.
 """
 
 from collections.abc import Iterable, Iterator
@@ -17,6 +31,7 @@ TEARDOWN_INPUTS = ("teardown", "values", "env")
 """The fields that determine which resources a script's teardown deletes."""
 
 _SAFEGUARDS = ("deletionPolicy", "approval")
+"""The fields that keep their newest values when an earlier spec is restored."""
 
 
 def teardown_inputs(spec: Data) -> dict[str, Any]:
@@ -27,7 +42,7 @@ def teardown_inputs(spec: Data) -> dict[str, Any]:
 def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
     """Return the attempts since a unit's receipt.
 
-    Earlier releases recorded none, so a condition or a missing receipt counts as an attempt that started.
+    Older nyl versions stored none, so a missing receipt or a condition also counts as an attempt that started.
     """
     receipt = observed.receipt if observed else None
     attempts = _stored_attempts(document, receipt)
@@ -46,15 +61,15 @@ def has_attempt(document: DesiredUnit | None, observed: ObservedUnit | None) -> 
 
 
 def applied_states(document: DesiredUnit | None, observed: ObservedUnit | None) -> frozenset[str]:
-    """Return the versions of Terraform's state that a unit's last success left, if they are still recorded."""
-    # An interrupted plan or a repair records the version that it finds, although no one has checked its resources.
+    """Return the lineage and serial of each Terraform state as a unit's last success left it, if still recorded."""
+    # An interrupted plan or `nyl exec` records the serial that it finds, although no one has checked its resources.
     if observed is None or observed.repair or has_attempt(document, observed):
         return frozenset()
     return frozenset(version for version in observed.claims.values() if version)
 
 
 def may_exist(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether a unit may have resources, because it succeeded, started or was repaired."""
+    """Return whether a unit may have resources, because it succeeded, started or was changed with `nyl exec`."""
     if observed is not None and (observed.receipt or observed.repair):
         return True
     return has_attempt(document, observed)
@@ -66,6 +81,7 @@ def last_success(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
         return None
     if successful_document := attempts_of(document, observed).succeeded:
         return successful_document
+    # No attempt saved the successful document, so this one counts only if it still matches the receipt.
     if document.execution_key != observed.receipt.execution_key:
         return None
     return replace(document, attempts=None)
@@ -86,7 +102,7 @@ def is_unproven(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
 
 def why_unproven(observed: ObservedUnit | None) -> str:
-    """Explain `is_unproven`. Releases up to 0.2.0 overwrote a successful spec with that of a later attempt."""
+    """Explain `is_unproven`. Up to 0.2.0, nyl overwrote a successful spec with that of a later attempt."""
     if observed is not None and observed.receipt is not None:
         return "it succeeded before, but only the spec of a later attempt is recorded"
     return "its spec never succeeded"
@@ -95,8 +111,8 @@ def why_unproven(observed: ObservedUnit | None) -> str:
 def predates_empty_secret_check(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     """Return whether a unit may have been deployed with an empty secret that its spec does not allow.
 
-    Releases up to 0.1.0 passed empty secrets. Only a receipt records the release, so a unit that never succeeded
-    counts unless it has a start record, which no earlier release wrote.
+    Up to 0.1.0, nyl passed empty secrets. Only a receipt records nyl's version. A unit that never succeeded therefore
+    counts unless it has `attempts.source_commit`, which those versions did not write.
     """
     if observed is not None and observed.receipt is not None:
         return observed.receipt.nyl_version == "0.1.0"
@@ -104,7 +120,10 @@ def predates_empty_secret_check(document: DesiredUnit, observed: ObservedUnit | 
 
 
 def predates_clone_checkouts(observed: ObservedUnit) -> bool:
-    """Return whether a unit last succeeded under a release whose checkouts could lack a .gitattributes file."""
+    """Return whether a unit last succeeded under a nyl version whose checkouts could lack a .gitattributes file.
+
+    Its input files may then have had other content than in a clone, although they have not changed in Git.
+    """
     return observed.receipt is not None and observed.receipt.nyl_version in ("0.1.0", "0.2.0")
 
 
@@ -141,7 +160,10 @@ def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
 
 
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
-    """Return the document of an execution that is about to start, with what may exist of `previous`."""
+    """Return the document of an execution that is about to start, with its `attempts` filled in.
+
+    `previous` is the document that it overwrites. If that may have resources, its success and attempts carry over.
+    """
     attempts = _attempts_after(observed.receipt if observed else None, started=True)
     producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
@@ -161,7 +183,7 @@ def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: 
 
 
 def with_own_version(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Add a script's execution to its attempts, so that a preview can tear it down if it does not succeed.
+    """Add a script's document to `attempts.versions`, so that a preview can tear it down if it does not succeed.
 
     It replaces an earlier one with the same declared teardown inputs, which limits the size of the state.
     """
@@ -177,9 +199,10 @@ def with_own_version(document: DesiredUnit, observed: ObservedUnit | None) -> De
 def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document that replaces the start record of an execution which failed before its first effect.
 
-    `previous` and `observed` are the documents from before the execution. A new unit keeps its uid, but no claim.
+    `previous` and `observed` are from before the execution, so earlier attempts remain.
     """
     if previous is None or not may_exist(previous, observed):
+        # A new unit keeps its uid, but no claim. `claims` stays None for a kind that has no claims.
         return replace(started, attempts=Attempts(started=False), claims=None if started.claims is None else {})
     return with_known_attempts(_with_earlier_spec(earlier=previous, newest=started), observed)
 
@@ -189,12 +212,16 @@ def inherit_attempts(
 ) -> tuple[DesiredUnit, ObservedUnit | None]:
     """Return a renamed or moved unit's documents, with the attempts of the record that it replaces.
 
-    An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
+    Suppose that `db` is renamed to `database`, which fails as a new unit until `movedFrom` is added. `document` and
+    `observed` are then the records of `db`. `replaced` and `failure` are those of `database`, which need not have a
+    condition, because its run may have been killed.
     """
+    # An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
     if replaced is None or replaced.execution_key == document.execution_key:
         return document, observed
     if not has_attempt(replaced, failure):
         return document, observed
+    # Record it as if the renamed unit itself had started with the replaced document.
     attempts = start_record(replaced, previous=document, observed=observed).attempts
     document = replace(document, attempts=attempts)
     if failure is None or failure.condition is None:
@@ -203,17 +230,18 @@ def inherit_attempts(
 
 
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Record an attempt that only the unit's condition shows, before that condition is cleared or replaced."""
+    """Store in `attempts` what only the unit's condition shows, before that condition is cleared or replaced."""
     if observed is None or observed.condition is None:
         return document
     attempts = attempts_of(document, observed)
+    # With a receipt, an absent field already means "no attempt". Without one, it would count as an attempt.
     if not attempts.started and observed.receipt is not None:
         return document
     return replace(document, attempts=attempts)
 
 
 def without_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Drop the attempts that precede the unit's receipt."""
+    """Drop the stored attempts if they are void, as they are once the unit has succeeded again."""
     receipt = observed.receipt if observed else None
     if document.attempts is None or _stored_attempts(document, receipt) is not None:
         return document
@@ -221,7 +249,7 @@ def without_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) 
 
 
 def without_attempts(document: DesiredUnit, observed: ObservedUnit) -> DesiredUnit:
-    """Return a unit's document as if no attempt had followed its receipt."""
+    """Return a unit's document as if no attempt had followed its receipt, as for `nyl recover --unchanged`."""
     restored = _with_earlier_spec(earlier=last_success(document, observed) or document, newest=document)
     return replace(restored, attempts=None)
 
@@ -239,7 +267,7 @@ def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
 
 
 def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
-    """Return an earlier spec and its inputs, with the newest identity, lifecycle, deletion policy and approval."""
+    """Return the spec and inputs of `earlier`. The identity, the state of any removal and the hold stay the newest."""
     return replace(
         earlier,
         unit=newest.unit,
@@ -260,6 +288,7 @@ def _with_safeguards(spec: Data, newest: Data) -> dict[str, Any]:
 
 
 def _attempts_after(receipt: Receipt | None, *, started: bool) -> Attempts:
+    """Return empty attempts that name the receipt which they follow."""
     return Attempts(started, receipt.run, receipt.execution_key) if receipt else Attempts(started)
 
 
@@ -273,12 +302,14 @@ def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts
 
 
 def _first_run_may_have_started(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Guess this for a unit without stored attempts. One without a uid has never run, or was torn down."""
     if observed is not None and observed.receipt is not None:
         return False
     return document.unit.uid is not None and not _was_refused_every_claim(document, observed)
 
 
 def _observed_shows_attempt(document: DesiredUnit, observed: ObservedUnit) -> bool:
+    # A teardown that a person stopped halfway may have destroyed some of the resources.
     if observed.receipt is not None and observed.receipt.abandoned_teardown is not None:
         return True
     condition = observed.condition
@@ -288,9 +319,10 @@ def _observed_shows_attempt(document: DesiredUnit, observed: ObservedUnit) -> bo
 
 
 def _was_refused_every_claim(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether an earlier release refused every claim of a new unit. One that passed would still be recorded."""
+    """Return whether an older nyl version stopped a new unit at its claims, before the unit had any effect."""
     if observed is None or observed.condition is None:
         return False
     if observed.receipt or observed.claims:
         return False
+    # `claims` would list any claim that was granted. None proves nothing, because it means that none were recorded.
     return observed.condition.category == FailureCategory.OWNERSHIP and document.claims == {}

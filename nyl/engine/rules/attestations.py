@@ -1,4 +1,19 @@
-"""Derive the status of attestations, merge new results, and decide whether an environment is settled."""
+"""Decide which attestations still count, report their status, and decide whether an environment is settled.
+
+Suppose that the unit `smoke` tests `web`, and reports `qa: pass`. The result is stored in a document with its
+*subject*, the thing that was tested: here one receipt of `smoke`, and for an environment's attestation all its
+receipts. A document counts only for its subject, so `qa` is pending again if `smoke` gets a new receipt without a
+result. It also becomes pending if `web` runs again, which *outdates* the pass.
+
+A unit's driver reports its results, except for the *external* ones, which `nyl attest` records.
+
+The module has four parts:
+
+1. `UnitAttestations` and `merge_results` compute the documents to store.
+2. `unit_attestation_reports` and `environment_attestation_reports` turn stored documents into statuses.
+3. `retest_step` and its neighbours word the advice for a failed or pending attestation.
+4. `settle` and `needs_write` maintain the environment's record, which promotions read.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
@@ -39,7 +54,10 @@ class Dependencies(Struct, frozen=True):
     units: Collection[str] = ()
     """Its direct dependencies in the same environment."""
     foreign_runs: Mapping[str, str] = {}
-    """Its direct dependencies in other environments, and theirs there -> the run that last executed each."""
+    """The run that last executed each dependency in another environment, such as `{"infra/net": RUN}`.
+
+    This includes the units that `net` depends on in `infra`.
+    """
     attests: bool = False
     """Whether it declares attestations."""
 
@@ -48,8 +66,7 @@ class UnitAttestations(Struct, frozen=True):
     """Derives the attestations that apply once `checkpoints` are recorded in `snapshot`.
 
     A pass describes the system that was tested, so it is removed when a direct or indirect dependency executes after
-    it. A `fail` remains until the test is repeated. The order of executions follows from the state and the takeovers,
-    not from runners' clocks.
+    it. A `fail` remains until the test is repeated. `_rank` orders the executions without relying on runners' clocks.
     """
 
     snapshot: StateSnapshot
@@ -57,13 +74,13 @@ class UnitAttestations(Struct, frozen=True):
     dead_runs: Sequence[str] = ()
     """The runs whose checkpoints are imported, oldest first. The other checkpoints are newer."""
     declared: Mapping[str, Dependencies] = {}
-    """The dependencies of the resolved units. For other units, the recorded ones are used."""
+    """Each unit's dependencies in the source commit. For a unit that is missing here, those in the state are used."""
     dropped: Collection[str] = ()
     """The units whose records are deleted."""
     rechecked: Mapping[str, Mapping[str, Attestation]] = {}
-    """The results that this run obtained for existing receipts, after their dependencies had run."""
+    """The results of the tests that this run repeated without executing their units, by unit and name."""
     restored: Mapping[str, ObservedUnit] = {}
-    """The checkpoints that come from the state's history, and so count as stored."""
+    """The receipts in `checkpoints` that were copied from the state's history. They count as stored, not as new."""
 
     def changes(self) -> dict[str, Attestations | None]:
         """Return the documents to write, by unit. None deletes those of a replaced receipt."""
@@ -81,7 +98,7 @@ class UnitAttestations(Struct, frozen=True):
         return changes
 
     def of(self, unit: str) -> Attestations | None:
-        """Return the attestations of a unit's latest receipt."""
+        """Return the document for a unit's latest receipt, or None if there is nothing to store."""
         subject = receipt_subject(self._observed(unit))
         document = self._latest_document(unit)
         if subject is None:
@@ -97,7 +114,8 @@ class UnitAttestations(Struct, frozen=True):
             if dependency := self.later_dependency(unit):
                 document = _outdated(document, dependency)
         elif foreign_runs or rechecked:
-            # A pass that `nyl attest` adds later must not be outdated by the runs that are known now.
+            # Even without a result, a document remembers the other environments' runs so far. They must not outdate a
+            # pass that `nyl attest` adds later.
             document = Attestations(subject, results={}, foreign_runs=foreign_runs)
         else:
             return None
@@ -113,6 +131,7 @@ class UnitAttestations(Struct, frozen=True):
         return next(iter(later), None)
 
     def _latest_document(self, unit: str) -> Attestations | None:
+        """Return the stored or checkpointed document of a unit's latest receipt, before any result is outdated."""
         document = self.snapshot.attestations.get(unit)
         if unit in self.checkpoints:
             document = after_checkpoint(document, self.checkpoints[unit])
@@ -126,6 +145,7 @@ class UnitAttestations(Struct, frozen=True):
         return {name: run for each in dependencies for name, run in each.foreign_runs.items()}
 
     def _observed(self, unit: str) -> ObservedUnit | None:
+        """Return a unit's observed document as it will be once the checkpoints are recorded."""
         checkpoint = self.checkpoints.get(unit)
         if checkpoint is not None and not checkpoint.removed:
             return checkpoint.observed
@@ -135,7 +155,7 @@ class UnitAttestations(Struct, frozen=True):
         return self.declared.get(unit) or Dependencies(_recorded_dependencies(self.snapshot.desired.get(unit)))
 
     def _rank(self, unit: str) -> int:
-        """Order receipts: the stored ones come first, then those of each dead run, and then this run's."""
+        """Return a higher number for a later receipt: the stored ones, then those of each dead run, then this run's."""
         subject = receipt_subject(self._observed(unit))
         stored = self.restored.get(unit) or self.snapshot.observed.get(unit)
         if subject is None or subject == receipt_subject(stored):
@@ -151,8 +171,9 @@ class UnitAttestations(Struct, frozen=True):
     def _ran_after(self, dependency: str, unit: str) -> bool:
         own = receipt_subject(self._observed(unit))
         theirs = receipt_subject(self._observed(dependency))
+        # `evidence` has the dead runs whose checkpoints are kept for `nyl recover --accept`.
         if own and theirs and self._has_new_receipt(unit) and own.run in set(self.snapshot.evidence):
-            # `recover --accept` adopts a result after other runs were recorded. Only the run IDs order them.
+            # That command adopts a result after other runs were recorded. Only the run IDs order them.
             return str(theirs.run) > str(own.run)
         return self._rank(dependency) > self._rank(unit)
 
@@ -203,7 +224,7 @@ def upstream_runs(snapshot: StateSnapshot, unit: str) -> dict[str, str]:
 
 
 def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
-    """Return the status of a stored unit's attestations, for display."""
+    """Return the status of a stored unit's declared attestations, or else of those that its driver reported."""
     desired = snapshot.desired.get(unit)
     document = document_for(snapshot.attestations.get(unit), receipt_subject(snapshot.observed.get(unit)))
     declared = declared_statuses(desired.spec, document, desired.unit.kind) if desired else ()
@@ -225,7 +246,7 @@ def may_verify(kind: str, spec: Data) -> bool:
 def document_reports(
     names: Iterable[str], document: Attestations | None, external: Collection[str] = ()
 ) -> tuple[AttestationReport, ...]:
-    """Like `attestation_reports`, and name the dependency that made a pass pending."""
+    """Return the status of each name in a stored document, with the dependency that made a pass pending."""
     results, outdated = (document.results, document.outdated) if document else ({}, {})
     reports: list[AttestationReport] = []
     for report in attestation_reports(names, results, external):
@@ -239,7 +260,7 @@ def document_reports(
 def attestation_reports(
     names: Iterable[str], results: Mapping[str, Attestation], external: Collection[str] = ()
 ) -> tuple[AttestationReport, ...]:
-    """Return the status of each name. `results` are those of the current subject."""
+    """Return the status of each name, which is pending without a result. `results` must all still count."""
     return tuple(_report(name, results.get(name), external=name in external) for name in names)
 
 
@@ -269,7 +290,7 @@ def environment_attestation_reports(
 
 
 def environment_names(record: EnvironmentRecord | None) -> tuple[str, ...]:
-    """Return the attestations that the stored Environment declares."""
+    """Return the names of the attestations that the stored Environment declares."""
     return resources.environment_attestations(record.document) if record else ()
 
 
@@ -306,7 +327,7 @@ def retest_step(environment: str, unit: str | None, report: AttestationReport) -
     if unit is None or report.external:
         option = f" --unit {unit}" if unit else ""
         return f"`nyl attest -e {environment}{option} --name {report.name} --result pass`"
-    if report.is_due:
+    if report.is_due:  # the next reconcile repeats the test anyway
         return Sentence(command("reconcile", environment))
     return driver_retest_commands(environment, unit, verifiable=report.verifiable, needs_approval=report.needs_approval)
 
@@ -350,7 +371,10 @@ def unmet_remedy(report: AttestationReport, producer: UnitAddress, environment: 
 def settle(
     record: EnvironmentRecord, observed: Mapping[str, ObservedUnit], previous: Settled | None, now: Instant
 ) -> Settled | None:
-    """Return `settled` for an environment whose units are all current. Unchanged receipts keep their `since`."""
+    """Return the `settled` field of an environment whose units are all current, or None if one has no valid receipt.
+
+    Its `since` starts the soak time, and stays the same as long as the receipts do.
+    """
     receipts = receipts_digest(observed, record.ownership)
     if receipts is None:
         return None
@@ -362,7 +386,8 @@ def settle(
 def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, settles: bool, writes: bool) -> bool:
     """Return whether a reconcile that changes no desired unit must still write the environment's record.
 
-    `settles` is whether the run maintains `settled`, and `writes` whether it changes anything else.
+    It must if `record` differs from `stored` in something that promotions read. `settles` is whether the run may mark
+    the environment as settled, and `writes` whether it writes a state commit in any case.
     """
     if stored is None:
         return settles or record.applied_promotion_sequence is not None
@@ -370,8 +395,10 @@ def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, 
         return True
     if record.settled != stored.settled:
         is_settled = record.settled is not None
+        # The loss of `settled` alone causes no commit.
         if is_settled or writes:
             return True
+    # These fields record the last promotion that a run applied, and the units that have yet to run for it.
     if record.applied_promotion_sequence != stored.applied_promotion_sequence:
         return True
     return (record.undeployed_units or ()) != (stored.undeployed_units or ())
@@ -394,6 +421,8 @@ def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
         return set()
     here = (None, document.unit.environment)
     entries = (entry for entry in document.spec.get("dependsOn", ()) if isinstance(entry, Mapping))
+    # nyl adds an inferred entry when it finds that a unit reads another's resources. Merely finding one, as after an
+    # upgrade, must not outdate a pass.
     inferred = {entry["unit"] for entry in entries if entry.get(INFERRED) and entry.get("environment") in here}
     return {producer.unit for producer in declared_producers(document) if producer.environment in here} - inferred
 
@@ -401,13 +430,17 @@ def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
 def _foreign_dependencies_run_since(
     foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None
 ) -> list[str]:
-    """Return the dependencies in other environments whose runs are new. Names may have changed, so runs decide."""
+    """Return the dependencies in other environments whose last run is known to neither the document nor the receipt.
+
+    A dependency may have been renamed, so only the run IDs are compared.
+    """
     followed = observed.receipt.dependency_runs if observed and observed.receipt else None
     known = {*document.foreign_runs.values(), *(followed or {}).values()}
     return [name for name, run in foreign.items() if run not in known]
 
 
 def _outdated(document: Attestations, dependency: str) -> Attestations:
+    """Remove the passes, and mark every result as outdated. A `fail` remains, but its test is due again too."""
     failed = {name: entry for name, entry in document.results.items() if entry.result is AttestationResult.FAIL}
     outdated = {**document.outdated, **dict.fromkeys(document.results, dependency)}
     return replace(document, results=failed, outdated=outdated)
@@ -420,4 +453,5 @@ def _report(name: str, recorded: Attestation | None, *, external: bool) -> Attes
     return AttestationReport(name, status, recorded.at, recorded.source, recorded.reason, recorded.url, external)
 
 
+# Keep the names that earlier nyl versions exported from this module importable.
 offer_released_names(__name__)

@@ -8,6 +8,9 @@ waits, its comment lists the deletion as pending, and approves nothing.
 
 Two comments can also approve a destruction together. If 3 replaces a server, and 4 changes that server's image before 3
 is deployed, then 3 has caused the replacement and 4 has shown its final values.
+
+`approved_destructions` is the entry point. It collects the changes in a `ShownUnit`, which despite its name is a set of
+one unit's destructive changes, shown or not. `a | b` is their union, and `a.covers(b)` tests for a superset.
 """
 
 from collections import defaultdict
@@ -67,6 +70,7 @@ class PlanComment(Struct, frozen=True):
     on_base: bool = False
     """Whether the pull request does not change the unit, so that all its work was pending."""
     is_uncompared: bool = False
+    """Whether the unit could not be compared with the base branch, so that it is unknown what causes its changes."""
     is_unattended: bool = False
     """Whether only bots handled the pull request."""
     overwritten_by: frozenset[int | None] = frozenset()
@@ -74,17 +78,19 @@ class PlanComment(Struct, frozen=True):
 
 
 class Destruction(Struct, frozen=True):
-    """A unit's planned destructive changes. `names` are its current and previous names."""
+    """All destructive changes in a unit's fresh plan. `names` are the unit's current and previous names."""
 
     changes: ShownUnit
     names: frozenset[str]
     inputs: frozenset[str] = frozenset()
     """The digests that identify the unit's inputs in the plan."""
     targets: Mapping[str, str] = {}
+    """A digest of each replacement's new values, by address."""
     kind: str = ""
+    """The unit's kind, such as `OpenTofu`."""
 
     def matching(self, shown: ShownUnit, comment: PlanComment) -> ShownUnit:
-        """Drop the displayed replacements that would have created something else."""
+        """Return `shown` without the replacements for which the comment had other new values than this plan."""
         if comment.inputs in self.inputs:
             return shown
         same = {address for address, _ in comment.targets.items() & self.targets.items()}
@@ -92,15 +98,19 @@ class Destruction(Struct, frozen=True):
         return replace(shown, resources=tuple(kept))
 
     def without_data_loss(self, shown: ShownUnit) -> ShownUnit:
-        """Drop a displayed teardown, and the changes that a rollback would stop."""
+        """Return `shown` without a teardown, and without the changes that can lose data, such as deleting a volume."""
         if shown.action == Action.TEARDOWN:
             return _NOTHING
-        # The comments of some releases do not record which objects are volumes, but the fresh plan does.
+        # The comments of some nyl versions do not record which objects are volumes, but the fresh plan does.
         lost = data_losses(self.kind, (*shown.resources, *self.changes.resources))
         return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
     def stateless(self) -> ShownUnit:
-        """Return the replacements that `--no-destroy` allows. Stopping at them would keep a failed release live."""
+        """Return the planned replacements of Terraform resources that contain no data, such as `terraform_data`.
+
+        They need no comment if a person deploys a chosen commit. A rollback that stopped at them would keep the failed
+        version live, so `--no-destroy` allows them too.
+        """
         if self.kind not in TERRAFORM_KINDS or self.changes.action == Action.TEARDOWN:
             return _NOTHING
         allowed = self.without_data_loss(self.changes).resources
@@ -128,6 +138,8 @@ class CommentApproval(Struct, frozen=True):
 
 
 class _LaterMerges:
+    """What the comments that were read so far show. They are read newest first, so these can affect older ones."""
+
     def __init__(self) -> None:
         self._unrelated = set[int]()  # the pull requests that did not change the unit
         self._pending_in = defaultdict[ResourceChange, set[int]](set)
@@ -141,9 +153,14 @@ class _LaterMerges:
             self._unrelated.add(comment.number)
 
     def overwriters_of(self, comment: PlanComment) -> frozenset[int | None]:
+        """Return the later merges and pushes that may have undone a pull request's change to the unit."""
         return comment.overwritten_by - self._unrelated
 
     def shown_again(self, own: ShownUnit, overwriters: Set[int | None]) -> ShownUnit:
+        """Return the destructions in `own` whose final values a later comment has shown.
+
+        In the module's last example, this approves the replacement that 3 caused and 4 showed.
+        """
         # A pull request that lists a destruction as pending has neither undone it nor caused it again.
         not_undone = (change for change in own.resources if overwriters <= self._pending_in[change])
         return ShownUnit(resources=tuple(change for change in not_undone if change in self._seen_as_planned))
@@ -184,9 +201,10 @@ def approved_destructions(
 
 
 def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[Commit]:
-    """Return the newest commits, whose comments no run has used up.
+    """Return the newest commits, whose comments no run has used up. Both arguments are newest first.
 
-    Every run counts, because the last one may have gone back. The failures at the end leave their comments for a retry.
+    A run uses up the comments of its commit and of all older ones. The run that got furthest decides, which need not
+    be the latest, because that may have been a rollback.
     """
     lags = [_lag(commits, run) for run in runs]
     awaiting_retry = _count_awaiting_retry(runs, lags)
@@ -195,7 +213,9 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
 
 
 def _count_awaiting_retry(runs: Sequence[UnitRun], lags: Sequence[int]) -> int:
+    """Count the latest runs that failed and were not rolled back. They leave their comments for the retry."""
     for index, run in enumerate(runs):
+        # The run that followed this one deployed an older commit.
         was_rolled_back = index > 0 and lags[index - 1] > lags[index]
         if was_rolled_back or not run.may_be_retried:
             return index
@@ -203,13 +223,13 @@ def _count_awaiting_retry(runs: Sequence[UnitRun], lags: Sequence[int]) -> int:
 
 
 def _lag(commits: Sequence[Commit], run: UnitRun) -> int:
-    """Count the commits that follow a run. If its source is not on the branch, the time decides."""
+    """Count the commits that are newer than a run's. If its source is not on the branch, the time decides."""
     by_time = len(list(takewhile(lambda commit: commit.time > run.time, commits)))
     ids = [commit.id for commit in commits]
     if run.source not in ids:
         return by_time
     by_source = ids.index(run.source)
-    # A rollback may follow a killed run, whose commit the history lacks.
+    # A rollback may follow a killed run, which `runs` lacks. It therefore also uses up every commit merged before it.
     return min(by_source, by_time) if run.is_override else by_source
 
 
@@ -236,7 +256,7 @@ def _is_deployed(pending: PendingDestructions, commits: Sequence[Commit], runs: 
     ran_before_plan = pending.state in last.states
     if ran_before_plan:
         return False
-    # If the base's last commit did not change the unit, the run has an earlier one.
+    # If the base commit did not change the unit, the unit last ran from an older commit, but with the same key.
     if pending.execution_key is not None and pending.execution_key == last.execution_key:
         return True
     ids = [commit.id for commit in commits]

@@ -1,9 +1,13 @@
-"""Decide what a person at a terminal is asked before a loss, and how a reconcile continues after "yes".
+"""Decide what a person at a terminal is asked before a reconcile can lose data, and how it continues after "yes".
 
 Suppose that a commit edits the script `web` and renames a resource of `database`. The first *pass*, an ordinary
 reconcile with a `Confirmation`, runs `web` and stops `database` at its plan. `find_question` finds that plan in the
 report, and `confirmed_request` approves its digest for a second pass. `combined_report` joins the two reports, so that
-`web` counts as executed. A later wave can need another question and pass.
+`web` counts as executed. A unit that waits for `database` can need another question and pass.
+
+A pass also stops if it would undo a rollback that has paused the environment. The same question covers that.
+
+`nyl teardown` has no passes. It asks once, about the units for which `may_be_torn_down` is true.
 """
 
 from collections.abc import Iterable, Mapping, Set
@@ -24,19 +28,19 @@ Address = tuple[str | None, str | None]
 
 
 class Question(Struct, frozen=True):
-    """The stops of a pass that one answer lifts."""
+    """The plans and pauses that stopped a pass. One "yes" allows them all."""
 
     plans: Mapping[Address, UnitReport]
     """The units that stopped at a plan which can lose data."""
     pauses: Mapping[str, tuple[str, str]]
-    """For each environment whose rollback would be undone, the rollback's run and the commit to deploy."""
+    """Paused environment -> the ID of its rollback's run, and the commit that would undo that rollback."""
 
     def rows_of(self, section: EnvironmentReport) -> list[UnitReport]:
         """Return a section's rows that the question is about."""
         return [row for row in section.units if (section.environment, row.unit) in self.plans]
 
     def replaces(self, diagnostic: Diagnostic) -> bool:
-        """Return whether a diagnostic only explains how to lift one of these stops with another command."""
+        """Return whether a diagnostic only advises a command that does the same as answering "yes"."""
         if diagnostic.code in (Code.APPROVAL_MISSING, Code.RUN_STOPPED):
             return (diagnostic.environment, diagnostic.unit) in self.plans
         return _is_pause_error(diagnostic)
@@ -63,6 +67,7 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
     def remaining(options: Iterable[str]) -> tuple[str, ...]:
         return tuple(each for each in options if unit_option(each, environments) not in finished)
 
+    # The pauses that the person has agreed to end in earlier questions stay agreed.
     resumed_pauses = request.confirmation.resumed if request.confirmation else frozenset()
     return replace(
         request,
@@ -84,7 +89,10 @@ def combined_report(earlier: Report, later: Report) -> Report:
 
 
 def without_waiting_warnings(report: Report, question: Question) -> Report:
-    """Return the report to show above a question. What else waits is known only after the answer."""
+    """Return the report to show above a question, without the warnings and errors that the answer may outdate.
+
+    Those are the ones about a pause, those that the question replaces, and all about the other unfinished units.
+    """
     waiting = _rows(report).keys() - _finished(report) - question.plans.keys()
 
     def is_shown(diagnostic: Diagnostic) -> bool:
@@ -98,7 +106,10 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
 
 
 def may_be_torn_down(row: UnitReport) -> bool:
-    """Return whether a row in the plan of `nyl teardown` is a loss. A teardown whose plan failed may still work."""
+    """Return whether `nyl teardown` may destroy the unit of a row in its plan.
+
+    The row's `plan_error` is ignored, because a teardown whose plan failed may still work.
+    """
     if row.verdict not in (Action.TEARDOWN, Action.AWAIT_APPROVAL):
         return False
     is_denied = any(result.fails(Enforcement.DENY) for result in row.policies)
@@ -106,14 +117,16 @@ def may_be_torn_down(row: UnitReport) -> bool:
 
 
 def _awaits_answer(row: UnitReport) -> bool:
-    if row.shown_digest is None:
+    if row.shown_digest is None:  # the report has no plan to show
         return False
     # The digest would also waive the policy, which the question does not mention.
     if any(result.fails(Enforcement.APPROVAL) for result in row.policies):
         return False
     if row.cause is Cause.DESTRUCTIVE:
-        # `when: destructive` also stops a script whose plan lists no resources. That may be an update.
+        # `when: destructive` also stops a script whose plan lists no resources. Such a plan may only update them, so it
+        # gets no question, and waits for --approve.
         return bool(row.destructions) or any(change.is_destructive for change in row.resources or ())
+    # This is the cause if the `Confirmation` itself stopped the plan.
     return row.cause is Cause.UNCONFIRMED
 
 
@@ -122,11 +135,7 @@ def _is_pause_error(diagnostic: Diagnostic) -> bool:
 
 
 def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Question) -> ApprovalChoice:
-    """Add the shown digests, and drop the options that would approve more in a second pass than in the first.
-
-    An approval covers only a unit that waits when its pass starts. One that began to wait during this pass has inputs
-    that the person has not seen.
-    """
+    """Add the shown digests, and drop the options that would approve more in a second pass than in the first."""
     environments = [section.environment for section in report.environments]
     finished_or_confirmed = _finished(report) | question.plans.keys()
     waiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
@@ -137,6 +146,8 @@ def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Quest
         address = unit_option(name, environments)
         if address in finished_or_confirmed:
             continue
+        # An approval covers only a unit that waits when its pass starts. This unit began to wait during the pass, with
+        # inputs that the person has not seen. A digest is kept, because it still approves only one change.
         if address in still_waiting and not digest:
             continue
         options.append(option)
@@ -167,6 +178,7 @@ def _finished_work(section: EnvironmentReport) -> EnvironmentReport:
 
 
 def _combined_section(earlier: EnvironmentReport, later: EnvironmentReport) -> EnvironmentReport:
+    """Join an environment's two passes. A later `current` row must not hide that a unit ran or was renamed."""
     rows = {row.unit: row for row in earlier.units if row.verdict is not Result.CURRENT or row.moved_from}
     for row in later.units:
         would_hide_earlier_work = row.unit in rows and row.verdict is Result.CURRENT

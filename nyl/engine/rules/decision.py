@@ -9,7 +9,15 @@ A unit with a current receipt can run again too. `decide_rerun` runs it after a 
 whether it needs an approval. `retests.py` runs it to repeat an outdated test. `engine/resolution/resolver.py` calls
 these rules in that order.
 
-Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
+Two kinds of change do not run a unit:
+
+* A rollback skips a *forward-only* unit, such as a migration with `forwardOnly: true`. `forward_only_commit` returns
+  the commit that it must not go behind, and `decide_kept` keeps it there.
+* Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
+  `without_sensitive_values` removes the value from its receipt instead.
+
+"Repair" has two meanings. A *drift repair* runs a unit to undo its drift. A `Repair` records that a person changed a
+unit with `nyl exec`, which the fields `repair` and `repaired` refer to.
 
 See docs/concepts/how-nyl-works.md, docs/guide/approvals.md and docs/operations/drift.md.
 """
@@ -73,30 +81,33 @@ class DecisionStatus(Enum):
 
 
 class Decision(Struct, frozen=True):
-    """A unit's status and the reason for it."""
+    """A unit's status and the reason for it. `decide` sets the first two flags, and the later rules the others."""
 
     status: DecisionStatus
     reason: str = ""
     recovering: bool = False
-    """Whether an uncertain unit runs again under its recovery policy."""
+    """Whether an uncertain unit runs again without `nyl recover`."""
     inspecting: bool = False
     """Whether the driver must first inspect the effects of an uncertain execution."""
     drifted: bool = False
-    """Whether the latest verification of the unit's receipt found drift."""
+    """Whether the latest verification of the unit's receipt found drift.
+
+    It is cleared while the retry of a failed drift repair awaits approval, so that the unit is not `readable`.
+    """
     repaired: bool = False
     """Whether the receipt is current but `nyl exec` has changed the unit since."""
     forced: bool = False
     """Whether only --reapply makes the unit run."""
     restores: bool = False
-    """Whether manual changes are reverted too, because of drift or --reapply."""
+    """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
     unsafe: bool = False
-    """Whether a rerun requires approval. Set for current units and units that await inspection."""
+    """Whether a rerun may require approval, even if the unit is `safe`. Set only if it is current or `inspecting`."""
     approval: Consent | None = None
-    """The approval that covers this execution, if any."""
+    """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
     """What the execution may change. The plan that its driver submits is checked against it."""
     stop: Stop | None = None
-    """Why the unit does not run although it has work."""
+    """Why the unit does not run although it has work. Its `lifted_by` has the options that would let it run."""
 
     @property
     def awaits_drift_repair(self) -> bool:
@@ -119,8 +130,9 @@ class RunRules(Struct, frozen=True):
     run: str | None = None
     """The current run, whose receipts satisfy --reapply; None for read-only commands."""
     drift_repair: DriftRepair = DriftRepair.CONVERGE
+    """The Environment's `driftRepair`. With `converge`, a reconcile repairs drift automatically."""
     only: frozenset[str] | None = None
-    """The units selected with --unit."""
+    """The units selected with --unit in a run. A plan sets `planned` instead."""
     reapplied: frozenset[str] = frozenset()
     """The units that --reapply executes although they are current."""
     reason: str = ""
@@ -154,7 +166,7 @@ class Candidate(Struct, frozen=True):
     key: str
     decision: Decision
     safe: bool
-    """Whether running the unit again is safe: its recovery policy is converge."""
+    """Whether the unit is safe to repeat, which its driver reports as `RecoveryPolicy.CONVERGE`."""
     drift: str | None
     """A description of the unit's drift, if any."""
     keyed: bool = False
@@ -162,11 +174,13 @@ class Candidate(Struct, frozen=True):
     fresh: bool = False
     """Whether this run wrote the receipt, which satisfies --reapply."""
     policy: ApprovalPolicy | None = None
+    """The unit's `spec.approval`."""
     replanned: str | None = None
     """The digest of the change planned in this run, if it differs from the approved one."""
     repair: Repair | None = None
     """The `nyl exec` repair since the last execution, if any."""
     review: ReviewDecision = ReviewDecision()
+    """The result of --plan, --no-destroy and similar options: a `stop`, or else a `limit` for the unit's plan."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
 
@@ -188,8 +202,10 @@ def decide(
 ) -> Decision:
     """Decide whether a resolved unit runs, is current, or needs an operator.
 
-    A condition takes precedence over the execution key: an uncertain unit reruns only if its policy allows, and a
-    failed unit only if the failure is retryable. `inspected` is the result of inspecting an uncertain unit.
+    A condition takes precedence over the execution key. A failed unit reruns only if the failure is retryable. For an
+    uncertain unit, the driver's recovery `policy` decides: run it again (`CONVERGE`), let the driver inspect its
+    effects first (`INSPECT`), or wait (`MANUAL`). `inspected` is the result of such an inspection.
+
     `attempted` is whether an attempt has started since the receipt, which then no longer describes the resources.
     With `retries`, no condition needs an operator.
     """
@@ -204,6 +220,7 @@ def decide(
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     if receipt.execution_key != key:
         reason = outdated_reason(receipt, behavior_version)
+        # An inspection may have just recorded the receipt of an interrupted execution, which had other inputs.
         was_uncertain = isinstance(inspected, Succeeded)
         return Decision(DecisionStatus.READY, reason, recovering=was_uncertain)
     # After the revert of a half-applied change, the key matches again, but the resources may not.
@@ -245,7 +262,7 @@ def rotation_reason(keys: Sequence[str]) -> str:
 
 
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:
-    """Decide for a unit whose execution key is unknown because its fingerprint was not evaluated."""
+    """Decide for a unit whose execution key is unknown, because its `fingerprint` command was not run."""
     if observed is not None and observed.condition is not None:
         return _decide_condition(observed.condition, policy, inspected=None, key=None)
     if observed is None or observed.receipt is None:
@@ -272,12 +289,16 @@ def blocked(cause: Cause, why: str) -> Decision:
 def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -> Stop:
     """Return the stop for a failed execution or teardown. Unless it is retryable, it needs `nyl recover`."""
     cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
+    # Empty options mean that a plain reconcile retries the unit, and None that no reconcile does.
     lifted_by = GrantedOptions() if retryable else None
     return with_category(Stop(cause, reason, lifted_by), category)
 
 
 def with_category(stop: Stop, category: str | None) -> Stop:
-    """Add the work that a person has to do before the retry of a failed or uncertain unit."""
+    """Mark the two Terraform failures after which a person must act before the retry.
+
+    After a rejected state, a retry would create the new resources again. After an unfinished action, it would skip it.
+    """
     return replace(
         stop,
         has_rejected_state=category == FailureCategory.BACKEND,
@@ -327,7 +348,8 @@ def forward_only_commit(
     receipt = observed.receipt if observed else None
     if recorded is None or receipt is None:
         return None
-    # After a failed execution, `source_commit` is that of the failure. It would skip versions that never ran.
+    # If version 1 succeeded and version 3 failed, `source_commit` is 3, which would skip version 2 although it never
+    # ran. `previous_commit` is 1. It is stored only for forward-only units, so the checks below are not needed.
     if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
     # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
@@ -397,6 +419,7 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
 
 def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
     """Explain why a receipt's execution key no longer matches."""
+    # This number is part of every key, so a driver increases it to run all its units again.
     if receipt.behavior_version != behavior_version:
         return f"driver behavior version changed from {receipt.behavior_version} to {behavior_version}"
     return Clauses(INPUTS_CHANGED)
@@ -562,6 +585,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
 
 
 def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
+    """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
     return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
 
 
