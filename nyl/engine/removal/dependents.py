@@ -42,7 +42,7 @@ from nyl.project.units import (
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot, former_names
 
-_SOURCE = "/source"
+_SOURCE_POINTER = "/source"
 
 Identify = Callable[[Producer], Producer]
 """Adds the uid to a producer that has moved to another environment."""
@@ -51,7 +51,7 @@ Identify = Callable[[Producer], Producer]
 class _ProjectStates(Struct, frozen=True):
     """The states of a project, from one fetch."""
 
-    declared: Mapping[str, StateSnapshot | NylError] = {}
+    non_previews: Mapping[str, StateSnapshot | NylError] = {}
     """The state of each initialized environment, or the error that reading it raised."""
     previews: Sequence[StateSnapshot] = ()
 
@@ -79,7 +79,7 @@ class ForeignDependents:
         a preview, because anyone's open pull request could otherwise stop a deployment.
         """
         found: list[Dependent] = []
-        for name, state in self._fetched.declared.items():
+        for name, state in self._fetched.non_previews.items():
             if name == self.environment:
                 continue
             if isinstance(state, NylError):
@@ -120,7 +120,7 @@ class ForeignDependents:
         """Return whether a dependent in another environment is still selected there, or declares Retain."""
         if user.environment is None or user.unit is None:
             return False
-        state = self._fetched.declared.get(user.environment)
+        state = self._fetched.non_previews.get(user.environment)
         if not isinstance(state, StateSnapshot):
             return False
         document = state.desired.get(user.unit)
@@ -137,7 +137,7 @@ class ForeignDependents:
             if used.environment is None or used.environment == self.environment:
                 continue
             # A producer whose state cannot be read may still exist.
-            if isinstance(self._fetched.declared.get(used.environment), NylError):
+            if isinstance(self._fetched.non_previews.get(used.environment), NylError):
                 found.append(f"{used.environment}/{used.unit}")
             found += self._recorded_producers(self.identify(used), consumer_commits)
         return tuple(dict.fromkeys(found))
@@ -179,7 +179,7 @@ class ForeignDependents:
         if _directory_of(document) is None:
             return
         project = workspace.partial_project_at(commit)
-        others = self._others_with_directory_links(project)
+        others = self._others_that_name_directories(project)
         if not others:
             return
         from nyl.engine.prepare.derived.directories import DirectoryEdges
@@ -193,7 +193,7 @@ class ForeignDependents:
                 if UnitAddress(unit, self.environment) not in reader.derived:
                     yield Dependent(reader.name, other.name, directory=directory)
 
-    def _others_with_directory_links(self, project: Project) -> list[Environment]:
+    def _others_that_name_directories(self, project: Project) -> list[Environment]:
         found = []
         for name, environment in sorted(project.declared.items()):
             if name == self.environment:
@@ -205,14 +205,15 @@ class ForeignDependents:
     @cached_property
     def _names(self) -> Mapping[str, RecordedNames]:
         """The current and former unit names of each environment whose state is readable."""
-        readable = {name: state for name, state in self._fetched.declared.items() if not isinstance(state, NylError)}
+        states = self._fetched.non_previews
+        readable = {name: state for name, state in states.items() if not isinstance(state, NylError)}
         return {name: RecordedNames(state, self.states.workspace) for name, state in readable.items()}
 
     @cached_property
     def _fetched(self) -> _ProjectStates:
-        declared = [each for _, each in sorted(self.environments.items()) if not each.is_preview]
+        non_previews = [each for _, each in sorted(self.environments.items()) if not each.is_preview]
         has_templates = self.states.workspace.worktree.has_templates
-        is_alone = len(declared) < 2 and not has_templates
+        is_alone = len(non_previews) < 2 and not has_templates
         if self.is_for_preview or is_alone:
             return _ProjectStates()
         if not self.is_dry_run:
@@ -221,13 +222,14 @@ class ForeignDependents:
         self.states.batch_all()
 
         previews: Sequence[StateSnapshot] = ()
+        has_state_in_project_repository = any(each.state.repository is None for each in non_previews)
+        previews_need_no_further_fetch = not self.is_dry_run and has_state_in_project_repository
         # Previews outlive their template, so they are also read whenever that takes no further fetch.
-        fetches_previews = not self.is_dry_run and any(each.state.repository is None for each in declared)
-        if has_templates or fetches_previews:
+        if has_templates or previews_need_no_further_fetch:
             previews = self.states.readable_previews()
 
         snapshots: dict[str, StateSnapshot | NylError] = {}
-        for name, result in self.states.read_all(declared).items():
+        for name, result in self.states.read_all(non_previews).items():
             if isinstance(result, NylError):
                 snapshots[name] = result
             else:
@@ -255,13 +257,14 @@ def recorded_needs(
     for name, document in desired.items():
         producers = producers_of(document, observed.get(name))
         used = {local_name(producer, document.unit.environment) for producer in producers}
-        directories = _used(DEPENDENCY_DIRECTORIES, document, observed.get(name))
+        directories = _listed_in(DEPENDENCY_DIRECTORIES, document, observed.get(name))
         if directories:
             used |= {other for other, producer in desired.items() if _directory_of(producer) in directories}
-        resources = _used(DEPENDENCY_RESOURCES, document, observed.get(name))
+        resources = _listed_in(DEPENDENCY_RESOURCES, document, observed.get(name))
         if resources:
             used |= {other for other, each in desired.items() if resources & _claimed(each, observed.get(other))}
-        needs[name] = frozenset(need for need in used if need and need in desired and need != name)
+        used.discard(name)
+        needs[name] = frozenset(need for need in used if need and need in desired)
     return needs
 
 
@@ -340,7 +343,7 @@ def _references_to(
     producer: StateSnapshot | None = None,
     *,
     names: RecordedNames | None = None,
-    identify: Identify = lambda producer: producer,
+    identify: Identify = lambda used: used,
 ) -> tuple[str, ...]:
     """Return the units of another environment's state that may use a unit of `environment`.
 
@@ -354,9 +357,9 @@ def _references_to(
     resources = _claimed(recorded, names.state.observed.get(unit)) if names and recorded else set()
     found = set()
     for document, observed in _possible_units(state):
-        if directory in _used(DEPENDENCY_DIRECTORIES, document, observed):
+        if directory in _listed_in(DEPENDENCY_DIRECTORIES, document, observed):
             found.add(document.unit.name)
-        if resources & _used(DEPENDENCY_RESOURCES, document, observed):
+        if resources & _listed_in(DEPENDENCY_RESOURCES, document, observed):
             found.add(document.unit.name)
         consumer_commits = _deployed_commits(document, observed)
         for used in producers_of(document, observed):
@@ -372,7 +375,7 @@ def _references_to(
 
 def _directory_of(document: DesiredUnit) -> str | None:
     """Return the directory by which Terragrunt files would name a recorded unit."""
-    source = document.inputs.sources.get(_SOURCE)
+    source = document.inputs.sources.get(_SOURCE_POINTER)
     if source is None or not is_terraform(document.unit):
         return None
     return qualified_directory(source.repository, source.path)
@@ -383,7 +386,7 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
     directory = _directory_of(document)
     if directory is None:
         return None
-    source = document.inputs.sources[_SOURCE]
+    source = document.inputs.sources[_SOURCE_POINTER]
     # The same path in another repository is another directory.
     if source.repository is not None and not is_own_url(workspace.repository, source.repository):
         return directory
@@ -391,7 +394,7 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
     return tree.resolve(source.path).path
 
 
-def _used(field: str, document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+def _listed_in(field: str, document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
     """Return the directories or resources that a field lists in a unit's newest version and in its last success."""
     if not may_exist(document, observed):
         return set()

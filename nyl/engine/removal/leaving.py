@@ -105,14 +105,16 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
     moves: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
     for name, document in ledger.recorded.items():
-        kind = owned.get(name)
-        effect = LeavingEffect.TEARDOWN  # ignored for a unit that stays
-        if kind != (document.unit.api_version, document.unit.kind):
-            document = _with_newest_policy(ledger, document, kinds)
+        declared_kind = owned.get(name)
+        recorded_kind = (document.unit.api_version, document.unit.kind)
+        if declared_kind == recorded_kind:
+            effect = LeavingEffect.TEARDOWN  # ignored for a unit that stays
+        else:
+            document = _apply_newest_policy(ledger, document, kinds)
             # The spec of a script's failed attempt may name someone else's resources.
             document = for_teardown(document, ledger.observed_of(name))
             effect = kinds.leaving_effect(document)
-        move = decide_lifecycle(document, kind, effect)
+        move = decide_lifecycle(document, declared_kind, effect)
         move = with_successor(move, _successor(ledger, name))
         if move.change is LifecycleChange.KEPT:
             continue
@@ -125,7 +127,32 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
             ledger.drop(name)
         else:
             ledger.desired[name] = move.document
-    return Settlement(owned, moves, before, _with_changed_policy(ledger))
+    return Settlement(owned, moves, before, _units_with_changed_policy(ledger))
+
+
+def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
+    """Undo a settlement so that it can be repeated on a newer snapshot.
+
+    `kept` lists units that have progressed since, such as started teardowns.
+    """
+    changed = settlement.moves.keys() | settlement.updated
+    for name in changed - kept:
+        ledger.dropped.discard(name)
+        ledger.desired.pop(name, None)
+
+
+def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
+    """Remember a policy that the run changed in the ledger, and restore it after `undo_settlement`."""
+    name = document.unit.name
+    uid = document.unit.uid
+    # `undo_settlement` discards the ledger's document, and a newer Retain would be lost with it.
+    if uid is not None and name in ledger.desired:
+        kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
+    updated = kinds.with_policy(document)
+    if updated == document or ledger.is_held(name):
+        return document
+    ledger.desired[name] = updated
+    return updated
 
 
 def _successor(ledger: Ledger, name: str) -> str | None:
@@ -137,7 +164,7 @@ def _successor(ledger: Ledger, name: str) -> str | None:
     return look_alike.address
 
 
-def _with_changed_policy(ledger: Ledger) -> frozenset[str]:
+def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
     """Return the leaving units whose deletion policy differs from the stored one."""
     changed = set()
     for name, document in ledger.desired.items():
@@ -156,24 +183,13 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
     # Without its pending deletion, the effect depends only on the policy and on the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
-    twin = ledger.look_alikes.get(name)
-    if twin is None:
+    successor = ledger.look_alikes.get(name)
+    if successor is None:
         return with_teardown_request(document, intent, effect)
     # A requested teardown overrides the protection of a twin, and would destroy the resources that it keeps.
-    move = decide_lifecycle(document, None, effect)
-    move = with_successor(move, twin.address)
+    move = decide_lifecycle(document, owned=None, effect=effect)
+    move = with_successor(move, successor.address)
     return move.document or document
-
-
-def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
-    """Undo a settlement so that it can be repeated on a newer snapshot.
-
-    `kept` lists units that have progressed since, such as started teardowns.
-    """
-    changed = settlement.moves.keys() | settlement.updated
-    for name in changed - kept:
-        ledger.dropped.discard(name)
-        ledger.desired.pop(name, None)
 
 
 def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
@@ -191,7 +207,8 @@ def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 
 def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
     """Return whether `nyl teardown --all` releases a unit that declares Retain, or that was a tombstone."""
-    if document.deletion is None or document.deletion.reason is not DeletionReason.DECOMMISSION:
+    is_teardown_all = document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
+    if not is_teardown_all:
         return False
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return True
@@ -214,15 +231,18 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     reason = document.deletion.reason if document.deletion else None
     if reason is DeletionReason.KIND_CHANGE:
         return True
-    return document.unit.name in owned and reason is not DeletionReason.DECOMMISSION
+    if reason is DeletionReason.DECOMMISSION:
+        return False
+    return document.unit.name in owned
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
     """Return the desired documents after importing dead runs, but before applying `settlement`."""
     takeover = ledger.takeover
     found = dict(ledger.snapshot.desired)
+    newly_leaving = settlement.having(LifecycleChange.LEFT)
     # A spared unit that leaves now is stored as a tombstone.
-    for name in takeover.touched.union(settlement.having(LifecycleChange.LEFT)):
+    for name in takeover.touched.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
             found[name] = document
@@ -297,14 +317,14 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
     receipt = recorded.receipt if recorded else None
     match outcome:
         case Removed():
-            known = ObservedUnit(document.unit, receipt)
+            observed = ObservedUnit(document.unit, receipt)
             reasons = (*document.readiness, outcome.incomplete)
             incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
-            return Checkpoint(known, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
+            return Checkpoint(observed, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
         case Waiting():
-            before = recorded.teardown if recorded else None
-            wait = _wait(facts, outcome, before, ended.ended_at)
+            earlier_wait = recorded.teardown if recorded else None
+            wait = _wait(facts, outcome, earlier_wait, ended.ended_at)
             return Checkpoint(ObservedUnit(document.unit, receipt, teardown=wait), work=Work.TEARDOWN)
         case Failed() | Uncertain():
             return condition_checkpoint(facts, document, outcome, recorded, ended.ended_at, Work.TEARDOWN)
@@ -372,20 +392,6 @@ def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) ->
     if receipt.artifacts:
         details["artifacts"] = sorted(receipt.artifacts)
     return details
-
-
-def _with_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
-    """Remember a policy that the run changed in the ledger, and restore it after `undo_settlement`."""
-    name = document.unit.name
-    uid = document.unit.uid
-    # `undo_settlement` discards the ledger's document, and a newer Retain would be lost with it.
-    if uid is not None and name in ledger.desired:
-        kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
-    updated = kinds.with_policy(document)
-    if updated == document or ledger.is_held(name):
-        return document
-    ledger.desired[name] = updated
-    return updated
 
 
 def _confirmed_by(document: DesiredUnit) -> str:

@@ -48,15 +48,6 @@ _GROUP = "EnvironmentGroup"
 _DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
 
 
-class _SelectedSource(Struct, frozen=True):
-    """The source commit that a reconcile would use."""
-
-    commit: str | None
-    """None if the environment has none, as before its first promotion or after its branch was deleted."""
-    is_allowed: bool
-    """Whether a reconcile may run from it."""
-
-
 def check_removals(
     prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
 ) -> tuple[Diagnostic, ...]:
@@ -74,376 +65,18 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = kinds.with_policy(document, policies[name])
-        since = None
+        last_declared_at = None
         if forks is not None:
-            since = _spare_since(prepared, ledger, forks, kinds, updated)
-        if since:
-            updated = mark_retained(updated, since)
+            last_declared_at = _decide_to_spare(prepared, ledger, forks, kinds, updated)
+        if last_declared_at:
+            updated = mark_retained(updated, last_declared_at)
             # Without a teardown there is nothing to decide, and a unit of another kind releases the tombstone at once.
             if kinds.tears_down(document) and name not in prepared.kinds:
-                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, since))
+                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, last_declared_at))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
     ledger.rolled_back = _declared_in_checkout(workspace, prepared, leaving.values())
     return tuple(warnings)
-
-
-class RemovalEvidence:
-    """Reads the deletion policies of one environment's recorded units from a commit and its history.
-
-    `deployed` is the environment's last reconciled commit. A file is *encoded* if it is encrypted or stored through a
-    Git filter, and a *link* is a symlink or a submodule. Either can hide a declaration from nyl.
-    """
-
-    def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
-        self._environment = environment
-        self._commit = commit
-        self._deployed = deployed
-        self._kinds = RecordedKinds(workspace.recorded_driver)
-        self._history = DeclarationHistory(workspace, environment)
-        self._files_at = cache(partial(CommitFiles, workspace))
-        self._files = self._files_at(commit)
-        self._documents_behind = cache(lambda link: documents_behind(link, self._files.project, workspace.root))
-
-    def policy(self, document: DesiredUnit) -> DeletionPolicy:
-        """Return a recorded unit's deletion policy. Raises the errors of `deletion_policies`."""
-        unit = document.unit
-        lineage = self._history.lineage(unit, self._commit)
-        if lineage is None:
-            # The commits that a shallow clone lacks may declare Retain.
-            if self._kinds.tears_down(document):
-                raise self._missing_history_error(unit.name)
-            lineage = Lineage()
-
-        # A typo or an encrypted file would otherwise look like a removal.
-        unreadable = next(self._unreadable(document, lineage), None)
-        if unreadable is not None:
-            raise self._unreadable_error(unit.name, unreadable)
-
-        recorded = policy_of(document.resolved_spec)
-        newest = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        inherited = partial(self._history.inherited, unit)
-        policy = decide_policy(newest, [(document.source_commit, recorded)], inherited)
-        if self._is_retained_under_former_name(document):
-            return DeletionPolicy.RETAIN
-        if policy is not None:
-            return policy
-        # The newest declaration does not render, and may have been meant to say Retain.
-        if self._kinds.tears_down(document):
-            raise self._invalid_declaration_error(unit.name, lineage)
-        return recorded
-
-    def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
-        """Check the declarations that a reverted rename restored. Raises if one of them is unreadable."""
-        unit = document.unit
-        for name in former_names(document):
-            for commit, declaration in self._restored_declarations(document, name):
-                unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
-                if unreadable is not None:
-                    raise self._unreadable_error(unit.name, unreadable)
-                if declaration.policy is DeletionPolicy.RETAIN:
-                    return True
-            filtered = next(self._files.filtered_declarations(unit.kind, name), None)
-            if filtered is not None:
-                raise self._unreadable_error(unit.name, filtered)
-        return False
-
-    def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the newest declarations of a former name that follow the rename, each with its commit."""
-        former = replace(document.unit, name=name)
-        lineage = self._history.lineage(former, self._commit) or Lineage()
-        for commit, declaration in lineage.newest.items():
-            # The search follows renames, so it also finds this unit, and those that were declared beside it.
-            if declaration.name != name and self._history.selected(document.unit, commit) is not None:
-                continue
-            # A name that the recorded commit declares has not been restored by a revert.
-            namesakes = (replace(document, unit=replace(former, name=each)) for each in (name, declaration.name))
-            if any(self._recorded_declaration(each) is not None for each in namesakes):
-                continue
-            # A Retain from before the rename may have been removed on purpose since.
-            precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
-            if not precedes_rename:
-                yield commit, declaration
-
-    def _unreadable(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
-        """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
-        current = lineage.newest.get(self._commit)
-        if current is None:
-            yield from self._hidden_declarations(document, lineage)
-        elif not current.selected:
-            yield from self._unreadable_former_file(document, current)
-        else:
-            yield from self._skipped_groups()
-            # The values of a group can only enable a unit through a template.
-            if not current.templated:
-                return
-        for commit in dict.fromkeys((self._deployed, document.source_commit)):
-            if commit is not None and self._history.has_commit(commit):
-                yield from self._hidden_groups(self._files_at(commit))
-
-    def _hidden_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
-        """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
-        unit = document.unit
-        for skipped in self._files.project.unreadable(foreign=True):
-            if self._may_declare(skipped, unit):
-                yield skipped
-        if lineage.newest:
-            yield from self._hiding_files(unit, lineage)
-        else:
-            yield from self._hiding_files_without_history(document)
-        yield from self._files.filtered_declarations(unit.kind, unit.name)
-
-    def _unreadable_former_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
-        """Yield the file that declared a deselected unit in its recorded commit, if that file is now unreadable."""
-        recorded = self._recorded_declaration(document)
-        if recorded is None or recorded.file == deselected.file:
-            return
-        # The deselected document may be another environment's new unit, while this one is still in its old file.
-        unreadable = self._files.unreadable(recorded.file, self._files_at(document.source_commit))
-        if unreadable is not None:
-            yield unreadable
-
-    def _recorded_declaration(self, document: DesiredUnit) -> Declaration | None:
-        """Return the unit's declaration in its recorded commit, if that is available."""
-        if not self._history.has_commit(document.source_commit):
-            return None
-        return self._history.selected(document.unit, document.source_commit)
-
-    def _hiding_files(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
-        """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
-        for commit, declaration in lineage.newest.items():
-            unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
-            if unreadable is not None:
-                yield unreadable
-        for commit, removal in lineage.removals:
-            last = lineage.newest[commit]
-            before = self._files_at(commit)
-            yield from self._encoded_destinations(unit, last, before, self._files_at(removal))
-            yield from self._linked_destinations(unit, last, before)
-
-    def _hiding_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
-        """Like `_hiding_files`, for a commit whose history lacks the unit, as after a rollback or a force push."""
-        unit = document.unit
-        recorded = document.source_commit
-        declaration = self._recorded_declaration(document)
-        if declaration is None:
-            # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
-            yield from self._files.encoded_since(None, unit.kind, unit.name)
-            for link in self._files.links:
-                if self._link_declares(link, unit) is not False:
-                    yield link
-            return
-        # A rollback precedes the declaration, which therefore cannot have moved into one of the commit's files.
-        is_rollback = self._history.merge_base(recorded, self._commit) == self._commit
-        removals = () if is_rollback else ((recorded, self._commit),)
-        yield from self._hiding_files(unit, Lineage({recorded: declaration}, removals))
-
-    def _encoded_destinations(
-        self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
-    ) -> Iterator[Unreadable]:
-        """Yield the encoded files that may hold a declaration which disappeared between two commits."""
-        # Only a file that appeared or grew with the removal counts. Otherwise each new secret would stop a teardown.
-        if any(after.encoded_since(before, unit.kind, last.name)):
-            # Later commits may have renamed, decoded or deleted those files.
-            yield from self._files.encoded_since(before, unit.kind, last.name)
-
-        # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
-        namesakes = self._files.namesakes(last.file)
-        if not namesakes:
-            return
-        if self._deployed is None or not self._history.has_commit(self._deployed):
-            return
-        for encoded in self._files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
-            if encoded.location.file in namesakes:
-                yield encoded
-
-    def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:
-        """Yield the links that a declaration may have moved behind since `before`."""
-        for link in self._files.links:
-            declares = self._link_declares(link, unit)
-            if declares is None:
-                is_possible = self._may_replace_file(link, last.file, before)
-            else:
-                is_possible = declares and self._may_have_changed(link, before)
-            if is_possible:
-                yield link
-
-    def _may_replace_file(self, link: Unreadable, file: str, before: CommitFiles) -> bool:
-        """Return whether a link whose content is unavailable may have taken the place of a file or its directory."""
-        path = link.location.file
-        # An old submodule that CI does not check out would otherwise stop every teardown.
-        if path in before.listing:
-            return False
-        is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
-        return path.endswith(SUFFIXES) or is_directory_gone
-
-    def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
-        """Return whether the content behind a link may differ from that in `before`."""
-        # A submodule's entry names its commit, but a symlink's only names a path.
-        if link.cause is UnreadableCause.SYMLINK:
-            return True
-        path = link.location.file
-        return before.listing.find(path) != self._files.listing[path]
-
-    def _skipped_groups(self) -> Iterator[Unreadable]:
-        """Yield the documents that resemble a group, but that discovery skipped."""
-        for skipped in self._files.project.unreadable():
-            if _GROUP in skipped.kinds:
-                yield skipped
-
-    def _hidden_groups(self, before: CommitFiles) -> Iterator[Unreadable]:
-        """Yield the files that may still declare a group which applied to the environment in `before`.
-
-        A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
-        """
-        environment = before.project.environments.get(self._environment.name, self._environment)
-        for name, group in before.project.groups.items():
-            has_applied = group.match_labels.items() <= environment.labels.items()
-            if name in self._files.project.groups or not has_applied:
-                continue
-            for skipped in self._skipped_groups():
-                if name in skipped.names:
-                    yield skipped
-            unreadable = self._files.unreadable(group.location.file, before)
-            if unreadable is not None:
-                yield unreadable
-            yield from self._files.filtered_declarations(_GROUP, name)
-            # A unit's own commit can be much older, and every secret that was added since would count.
-            if before.commit == self._deployed:
-                yield from self._files.encoded_since(before, _GROUP, name)
-
-    def _link_declares(self, link: Unreadable, unit: UnitIdentity) -> bool | None:
-        """Return whether a document behind a link may declare the unit, or None if the content is unavailable."""
-        documents = self._documents_behind(link)
-        if documents is None:
-            return None
-        return any(self._may_declare(document, unit) for document in documents)
-
-    def _may_declare(self, found: Unreadable, unit: UnitIdentity) -> bool:
-        return found.may_declare(unit.api_version, unit.kind, unit.name) and found.may_belong_to(self._environment)
-
-    def _unreadable_error(self, unit: str, found: Unreadable) -> NylError:
-        code = Code.KIND_UNKNOWN
-        relation = "may depend on this document"
-        fix = found.fix
-        if found.is_opaque:
-            code = Code.DECLARATION_UNREADABLE
-            relation = "may be declared or selected here"
-            fix += f"; to remove the unit instead, {_DISABLE}"
-        elif unit in found.names:
-            relation = "is declared"
-            fix += "; to remove the unit, delete its declaration"
-        environment = self._environment.name
-        message = f"{found.location}: unit {unit} of {environment} {relation}, but {found.problem}."
-        return NylError(code, message, fix, environment=environment, unit=unit, location=found.location)
-
-    def _missing_history_error(self, unit: str) -> NylError:
-        environment = self._environment.name
-        return NylError(
-            Code.SOURCE_MISSING,
-            f"{self._unknown_policy(unit)}: this shallow clone lacks the history of commit {self._commit[:12]}.",
-            f"run `git fetch --unshallow`, or {_DISABLE}",
-            environment=environment,
-            unit=unit,
-        )
-
-    def _invalid_declaration_error(self, unit: str, lineage: Lineage) -> NylError:
-        environment = self._environment.name
-        commit = next(commit for commit, declaration in lineage.newest.items() if declaration.policy is None)
-        file = lineage.newest[commit].file
-        problem = f"its newest declaration, {file} in commit {commit[:12]}, is invalid in this environment"
-        return NylError(
-            Code.DECLARATION_UNREADABLE,
-            f"{self._unknown_policy(unit)}: {problem}.",
-            f"{_DISABLE}, with labels that {environment} selects and the intended `deletionPolicy`",
-            environment=environment,
-            unit=unit,
-            location=Location(file),
-        )
-
-    def _unknown_policy(self, unit: str) -> str:
-        return f"Cannot determine the deletionPolicy of unit {unit} of {self._environment.name}"
-
-
-def check_decommission(
-    workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedKinds, override: str | None = None
-) -> None:
-    """Read the deletion policies and the twins for `nyl teardown --all`, from the commit that a reconcile would use.
-
-    Its branch's tip and the last reconciled commit also count, so an outdated checkout or an unmerged branch cannot
-    remove Retain. Raises the errors of `deletion_policies`.
-    """
-    documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
-    if not documents:
-        return
-    remote = SourceRemote(workspace)
-    deployed = _deployed_commit(ledger)
-    source = _selected_source(workspace, environment, ledger, override)
-    commits = _decommission_commits(remote, environment, ledger, source, override)
-    declared = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
-    retained = _retained_elsewhere(workspace, environment, source.commit, documents)
-    for document in documents:
-        unit = document.unit
-        assert unit.uid is not None
-        found = {policies[unit.name] for policies in declared}
-        # A commit that may not be deployed, such as an unmerged branch, cannot remove the recorded Retain.
-        if not source.is_allowed:
-            found.add(policy_of(document.resolved_spec))
-        if unit.name in retained or DeletionPolicy.RETAIN in found:
-            kinds.policies[unit.uid] = DeletionPolicy.RETAIN
-        elif found:
-            kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
-    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
-
-
-def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits that are current for `nyl teardown`: the one that a reconcile would use, or its branch's tip.
-
-    If no reconcile may run from the checkout, the last reconciled commit also counts. So does the checkout of a
-    promoted environment, because a freeze need not have been promoted.
-    """
-    remote = SourceRemote(workspace)
-    source = _selected_source(workspace, environment, ledger, None)
-    commits = _available(remote, source.commit)
-    if environment.source.promotion_path:
-        head = workspace.head
-        if head and head not in commits:
-            commits.append(head)
-    if commits and source.is_allowed:
-        return _followed_tips(remote, environment, ledger, commits[0]) or commits
-    return commits + _available(remote, _deployed_commit(ledger))
-
-
-def deletion_policies(
-    workspace: Workspace,
-    environment: Environment,
-    commit: str,
-    documents: Iterable[DesiredUnit],
-    deployed: str | None = None,
-) -> dict[str, DeletionPolicy]:
-    """Return the policy of each recorded unit's newest declaration up to `commit`, by name.
-
-    `deployed` is the environment's last reconciled commit. Tombstones and requested or started teardowns are omitted.
-    Raises NYL-DECLARATION-UNREADABLE or NYL-KIND-UNKNOWN if a declaration may exist but cannot be read, and
-    NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if the history is unavailable.
-    """
-    undecided = list(filter(follows_source, documents))
-    if not undecided:
-        return {}
-
-    evidence = RemovalEvidence(workspace, environment, commit, deployed)
-    policies = {}
-    problems = Problems()
-    for document in undecided:
-        try:
-            policies[document.unit.name] = evidence.policy(document)
-        except NylError as error:
-            # An error that names no unit, such as an unreachable remote, would only repeat for the others.
-            if error.diagnostic.unit is None:
-                raise
-            problems.add(error)
-    problems.raise_any()
-    return policies
 
 
 def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks | None) -> dict[str, DesiredUnit]:
@@ -475,7 +108,7 @@ def _newest_policies(
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
-def _spare_since(
+def _decide_to_spare(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
 ) -> str | None:
     """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
@@ -564,6 +197,380 @@ def _retained_in_checkout(
                 break
 
 
+def deletion_policies(
+    workspace: Workspace,
+    environment: Environment,
+    commit: str,
+    documents: Iterable[DesiredUnit],
+    deployed: str | None = None,
+) -> dict[str, DeletionPolicy]:
+    """Return the policy of each recorded unit's newest declaration up to `commit`, by name.
+
+    `deployed` is the environment's last reconciled commit. Tombstones and requested or started teardowns are omitted.
+    Raises NYL-DECLARATION-UNREADABLE or NYL-KIND-UNKNOWN if a declaration may exist but cannot be read, and
+    NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if the history is unavailable.
+    """
+    undecided = list(filter(follows_source, documents))
+    if not undecided:
+        return {}
+
+    evidence = RemovalEvidence(workspace, environment, commit, deployed)
+    policies = {}
+    problems = Problems()
+    for document in undecided:
+        try:
+            policies[document.unit.name] = evidence.policy(document)
+        except NylError as error:
+            # An error that names no unit, such as an unreachable remote, would only repeat for the others.
+            if error.diagnostic.unit is None:
+                raise
+            problems.add(error)
+    problems.raise_any()
+    return policies
+
+
+class RemovalEvidence:
+    """Reads the deletion policies of one environment's recorded units from a commit and its history.
+
+    `deployed` is the environment's last reconciled commit. A file is *encoded* if it is encrypted or stored through a
+    Git filter, and a *link* is a symlink or a submodule. Either can hide a declaration from nyl.
+    """
+
+    def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
+        self._environment = environment
+        self._commit = commit
+        self._deployed = deployed
+        self._kinds = RecordedKinds(workspace.recorded_driver)
+        self._history = DeclarationHistory(workspace, environment)
+        self._files_at = cache(partial(CommitFiles, workspace))
+        self._files = self._files_at(commit)
+        self._documents_behind = cache(lambda link: documents_behind(link, self._files.project, workspace.root))
+
+    def policy(self, document: DesiredUnit) -> DeletionPolicy:
+        """Return a recorded unit's deletion policy. Raises the errors of `deletion_policies`."""
+        unit = document.unit
+        lineage = self._history.lineage(unit, self._commit)
+        if lineage is None:
+            # The commits that a shallow clone lacks may declare Retain.
+            if self._kinds.tears_down(document):
+                raise self._missing_history_error(unit.name)
+            lineage = Lineage()
+
+        # A typo or an encrypted file would otherwise look like a removal.
+        unreadable = next(self._find_unreadable(document, lineage), None)
+        if unreadable is not None:
+            raise self._unreadable_error(unit.name, unreadable)
+
+        recorded_policy = policy_of(document.resolved_spec)
+        newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
+        history_contains_retain = partial(self._history.inherited, unit)
+        policy = decide_policy(newest_policies, [(document.source_commit, recorded_policy)], history_contains_retain)
+        if self._is_retained_under_former_name(document):
+            return DeletionPolicy.RETAIN
+        if policy is not None:
+            return policy
+        # The newest declaration does not render, and may have been meant to say Retain.
+        if self._kinds.tears_down(document):
+            raise self._invalid_declaration_error(unit.name, lineage)
+        return recorded_policy
+
+    def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
+        """Check the declarations that a reverted rename restored. Raises if one of them is unreadable."""
+        unit = document.unit
+        for name in former_names(document):
+            for commit, declaration in self._restored_declarations(document, name):
+                unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
+                if unreadable is not None:
+                    raise self._unreadable_error(unit.name, unreadable)
+                if declaration.policy is DeletionPolicy.RETAIN:
+                    return True
+            filtered = next(self._files.filtered_declarations(unit.kind, name), None)
+            if filtered is not None:
+                raise self._unreadable_error(unit.name, filtered)
+        return False
+
+    def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
+        """Yield the newest declarations of a former name that follow the rename, each with its commit."""
+        former = replace(document.unit, name=name)
+        lineage = self._history.lineage(former, self._commit) or Lineage()
+        for commit, declaration in lineage.newest.items():
+            # The search follows renames, so it also finds this unit, and those that were declared beside it.
+            if declaration.name != name and self._history.selected(document.unit, commit) is not None:
+                continue
+            # A name that the recorded commit declares has not been restored by a revert.
+            if self._recorded_commit_has(document, name) or self._recorded_commit_has(document, declaration.name):
+                continue
+            # A Retain from before the rename may have been removed on purpose since.
+            precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
+            if not precedes_rename:
+                yield commit, declaration
+
+    def _recorded_commit_has(self, document: DesiredUnit, name: str) -> bool:
+        renamed = replace(document, unit=replace(document.unit, name=name))
+        return self._recorded_declaration(renamed) is not None
+
+    def _find_unreadable(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
+        declaration = lineage.newest.get(self._commit)
+        if declaration is None:
+            yield from self._possible_declarations(document, lineage)
+            yield from self._lost_groups(document)
+        elif not declaration.selected:
+            yield from self._unreadable_former_file(document, declaration)
+            yield from self._lost_groups(document)
+        else:
+            yield from self._skipped_groups()
+            # The values of a group can only enable a unit through a template.
+            if declaration.templated:
+                yield from self._lost_groups(document)
+
+    def _possible_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
+        unit = document.unit
+        for skipped in self._files.project.unreadable(foreign=True):
+            if self._may_declare(skipped, unit):
+                yield skipped
+        if lineage.newest:
+            yield from self._last_files_and_destinations(unit, lineage)
+        else:
+            yield from self._possible_files_without_history(document)
+        yield from self._files.filtered_declarations(unit.kind, unit.name)
+
+    def _unreadable_former_file(self, document: DesiredUnit, deselected: Declaration) -> Iterator[Unreadable]:
+        """Yield the file that declared a deselected unit in its recorded commit, if that file is now unreadable."""
+        recorded = self._recorded_declaration(document)
+        if recorded is None or recorded.file == deselected.file:
+            return
+        # The deselected document may be another environment's new unit, while this one is still in its old file.
+        unreadable = self._files.unreadable(recorded.file, self._files_at(document.source_commit))
+        if unreadable is not None:
+            yield unreadable
+
+    def _recorded_declaration(self, document: DesiredUnit) -> Declaration | None:
+        """Return the unit's declaration in its recorded commit, if that is available."""
+        if not self._history.has_commit(document.source_commit):
+            return None
+        return self._history.selected(document.unit, document.source_commit)
+
+    def _last_files_and_destinations(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
+        """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
+        for commit, declaration in lineage.newest.items():
+            unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
+            if unreadable is not None:
+                yield unreadable
+        for declaring_commit, removing_commit in lineage.removals:
+            last = lineage.newest[declaring_commit]
+            before = self._files_at(declaring_commit)
+            yield from self._encoded_destinations(unit, last, before, after=self._files_at(removing_commit))
+            yield from self._linked_destinations(unit, last, before)
+
+    def _possible_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
+        """Yield the files that may declare a unit which the history lacks, as after a rollback or a force push."""
+        unit = document.unit
+        recorded = document.source_commit
+        declaration = self._recorded_declaration(document)
+        if declaration is None:
+            # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
+            yield from self._files.encoded_since(None, unit.kind, unit.name)
+            for link in self._files.links:
+                if self._link_declares(link, unit) is not False:
+                    yield link
+            return
+        # A rollback precedes the declaration, which therefore cannot have moved into one of the commit's files.
+        is_rollback = self._history.merge_base(recorded, self._commit) == self._commit
+        removals = () if is_rollback else ((recorded, self._commit),)
+        yield from self._last_files_and_destinations(unit, Lineage({recorded: declaration}, removals))
+
+    def _encoded_destinations(
+        self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
+    ) -> Iterator[Unreadable]:
+        """Yield the encoded files that may hold a declaration which disappeared between two commits."""
+        # Only a file that appeared or grew with the removal counts. Otherwise each new secret would stop a teardown.
+        if any(after.encoded_since(before, unit.kind, last.name)):
+            # Later commits may have renamed, decoded or deleted those files.
+            yield from self._files.encoded_since(before, unit.kind, last.name)
+
+        # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
+        namesakes = self._files.namesakes(last.file)
+        if not namesakes:
+            return
+        if self._deployed is None or not self._history.has_commit(self._deployed):
+            return
+        for encoded in self._files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
+            if encoded.location.file in namesakes:
+                yield encoded
+
+    def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the links that a declaration may have moved behind since `before`."""
+        for link in self._files.links:
+            declares = self._link_declares(link, unit)
+            if declares is None:
+                is_possible = self._may_replace_file(link, last.file, before)
+            else:
+                is_possible = declares and self._may_have_changed(link, before)
+            if is_possible:
+                yield link
+
+    def _may_replace_file(self, link: Unreadable, file: str, before: CommitFiles) -> bool:
+        """Return whether a link whose content is unavailable may have taken the place of a file or its directory."""
+        path = link.location.file
+        # An old submodule that CI does not check out would otherwise stop every teardown.
+        if path in before.listing:
+            return False
+        is_directory_gone = not any(self._files.listing.under(posixpath.dirname(file)))
+        return path.endswith(SUFFIXES) or is_directory_gone
+
+    def _may_have_changed(self, link: Unreadable, before: CommitFiles) -> bool:
+        """Return whether the content behind a link may differ from that in `before`."""
+        # A submodule's entry names its commit, but a symlink's only names a path.
+        if link.cause is UnreadableCause.SYMLINK:
+            return True
+        path = link.location.file
+        return before.listing.find(path) != self._files.listing[path]
+
+    def _skipped_groups(self) -> Iterator[Unreadable]:
+        """Yield the documents that resemble a group, but that discovery skipped."""
+        for skipped in self._files.project.unreadable():
+            if _GROUP in skipped.kinds:
+                yield skipped
+
+    def _lost_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
+        for commit in dict.fromkeys((self._deployed, document.source_commit)):
+            if commit is not None and self._history.has_commit(commit):
+                yield from self._groups_lost_since(self._files_at(commit))
+
+    def _groups_lost_since(self, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield the files that may still declare a group which applied to the environment in `before`.
+
+        A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
+        """
+        environment = before.project.environments.get(self._environment.name, self._environment)
+        for name, group in before.project.groups.items():
+            has_applied = group.match_labels.items() <= environment.labels.items()
+            if name in self._files.project.groups or not has_applied:
+                continue
+            for skipped in self._skipped_groups():
+                if name in skipped.names:
+                    yield skipped
+            unreadable = self._files.unreadable(group.location.file, before)
+            if unreadable is not None:
+                yield unreadable
+            yield from self._files.filtered_declarations(_GROUP, name)
+            # A unit's own commit can be much older, and every secret that was added since would count.
+            if before.commit == self._deployed:
+                yield from self._files.encoded_since(before, _GROUP, name)
+
+    def _link_declares(self, link: Unreadable, unit: UnitIdentity) -> bool | None:
+        """Return whether a document behind a link may declare the unit, or None if the content is unavailable."""
+        documents = self._documents_behind(link)
+        if documents is None:
+            return None
+        return any(self._may_declare(document, unit) for document in documents)
+
+    def _may_declare(self, found: Unreadable, unit: UnitIdentity) -> bool:
+        return found.may_declare(unit.api_version, unit.kind, unit.name) and found.may_belong_to(self._environment)
+
+    def _unreadable_error(self, unit: str, found: Unreadable) -> NylError:
+        code = Code.KIND_UNKNOWN
+        relation = "may depend on this document"
+        fix = found.fix
+        if found.is_opaque:
+            code = Code.DECLARATION_UNREADABLE
+            relation = "may be declared or selected here"
+            fix += f"; to remove the unit instead, {_DISABLE}"
+        elif unit in found.names:
+            relation = "is declared"
+            fix += "; to remove the unit, delete its declaration"
+        environment = self._environment.name
+        message = f"{found.location}: unit {unit} of {environment} {relation}, but {found.problem}."
+        return NylError(code, message, fix, environment=environment, unit=unit, location=found.location)
+
+    def _missing_history_error(self, unit: str) -> NylError:
+        environment = self._environment.name
+        return NylError(
+            Code.SOURCE_MISSING,
+            f"{self._unknown_policy(unit)}: this shallow clone lacks the history of commit {self._commit[:12]}.",
+            f"run `git fetch --unshallow`, or {_DISABLE}",
+            environment=environment,
+            unit=unit,
+        )
+
+    def _invalid_declaration_error(self, unit: str, lineage: Lineage) -> NylError:
+        environment = self._environment.name
+        commit = next(commit for commit, declaration in lineage.newest.items() if declaration.policy is None)
+        file = lineage.newest[commit].file
+        problem = f"its newest declaration, {file} in commit {commit[:12]}, is invalid in this environment"
+        return NylError(
+            Code.DECLARATION_UNREADABLE,
+            f"{self._unknown_policy(unit)}: {problem}.",
+            f"{_DISABLE}, with labels that {environment} selects and the intended `deletionPolicy`",
+            environment=environment,
+            unit=unit,
+            location=Location(file),
+        )
+
+    def _unknown_policy(self, unit: str) -> str:
+        return f"Cannot determine the deletionPolicy of unit {unit} of {self._environment.name}"
+
+
+class _SelectedSource(Struct, frozen=True):
+    """The source commit that a reconcile would use."""
+
+    commit: str | None
+    """None if the environment has none, as before its first promotion or after its branch was deleted."""
+    is_allowed: bool
+    """Whether a reconcile may run from it."""
+
+
+def check_decommission(
+    workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedKinds, override: str | None = None
+) -> None:
+    """Read the deletion policies and the twins for `nyl teardown --all`, from the commit that a reconcile would use.
+
+    Its branch's tip and the last reconciled commit also count, so an outdated checkout or an unmerged branch cannot
+    remove Retain. Raises the errors of `deletion_policies`.
+    """
+    documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
+    if not documents:
+        return
+    remote = SourceRemote(workspace)
+    deployed = _deployed_commit(ledger)
+    source = _selected_source(workspace, environment, ledger, override)
+    commits = _commits_for_teardown_all(remote, environment, ledger, source, override)
+    policies_per_commit = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
+    retained = _retained_elsewhere(workspace, environment, source.commit, documents)
+    for document in documents:
+        unit = document.unit
+        assert unit.uid is not None
+        found = {policies[unit.name] for policies in policies_per_commit}
+        # A commit that may not be deployed, such as an unmerged branch, cannot remove the recorded Retain.
+        if not source.is_allowed:
+            found.add(policy_of(document.resolved_spec))
+        if unit.name in retained or DeletionPolicy.RETAIN in found:
+            kinds.policies[unit.uid] = DeletionPolicy.RETAIN
+        elif found:
+            kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
+    ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
+
+
+def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
+    """Return the commits that are current for `nyl teardown`: the one that a reconcile would use, or its branch's tip.
+
+    If no reconcile may run from the checkout, the last reconciled commit also counts. So does the checkout of a
+    promoted environment, because a freeze need not have been promoted.
+    """
+    remote = SourceRemote(workspace)
+    source = _selected_source(workspace, environment, ledger, None)
+    commits = _available(remote, source.commit)
+    if environment.source.promotion_path:
+        head = workspace.head
+        if head and head not in commits:
+            commits.append(head)
+    if commits and source.is_allowed:
+        return _followed_tips(remote, environment, ledger, commits[0]) or commits
+    return commits + _available(remote, _deployed_commit(ledger))
+
+
 def _retained_elsewhere(
     workspace: Workspace, environment: Environment, source: str | None, documents: Collection[DesiredUnit]
 ) -> set[str]:
@@ -582,7 +589,7 @@ def _retained_elsewhere(
     return retained
 
 
-def _decommission_commits(
+def _commits_for_teardown_all(
     remote: SourceRemote, environment: Environment, ledger: Ledger, source: _SelectedSource, override: str | None
 ) -> list[str]:
     """Return the commits in which a Retain stops `nyl teardown --all`."""

@@ -54,12 +54,12 @@ _STATES = {
 }
 HELD_DETAIL = "its deletion waits until the hold is lifted"
 _NEVER_RAN = "it never ran, so only its state files are deleted"
-_ACTIONS = {
+_ACTIONS_BY_EFFECT = {
     LeavingEffect.TEARDOWN: Action.TEARDOWN,
     LeavingEffect.RETAIN: Action.RETAIN,
     LeavingEffect.RELEASE: Action.RELEASE,
 }
-_BLOCKED_ACTIONS = {
+_ACTIONS_BY_STATUS = {
     TeardownStatus.FAILED: Action.BLOCKED,
     TeardownStatus.UNCERTAIN: Action.BLOCKED,
     TeardownStatus.HELD: Action.HELD,
@@ -82,11 +82,11 @@ class Deletions(Struct, frozen=True, dict=True):
     @property
     def released(self) -> dict[str, object]:
         """Released units and their remaining resources."""
-        tombstones = {
+        replaced_by_another_kind = {
             name: remaining_resources(self.settlement.before[name], self.before.get(name))
             for name in self.settlement.having(LifecycleChange.RELEASED)
         }
-        return dict(sorted({**tombstones, **self.record.released}.items()))
+        return dict(sorted({**replaced_by_another_kind, **self.record.released}.items()))
 
     @cached_property
     def spared(self) -> dict[str, object]:
@@ -172,7 +172,7 @@ class Deletions(Struct, frozen=True, dict=True):
         for name, document in self.kept():
             held = document.lifecycle is LifecycleState.HELD
             report = self.recorded_report(name, UnitState.HELD if held else UnitState.RETAINED)
-            reports[name] = replace(report, receipt=_receipt(self.observed_of(name)))
+            reports[name] = replace(report, receipt=_receipt_status(self.observed_of(name)))
         return reports
 
     def inherited(self, owned: Set[str]) -> dict[str, UnitReport]:
@@ -189,9 +189,10 @@ class Deletions(Struct, frozen=True, dict=True):
     def kept(self) -> Iterator[tuple[str, DesiredUnit]]:
         """Yield tombstones, and held units without an incarnation, outside the ownership set."""
         for name, document in sorted(self.ledger.recorded.items()):
-            held = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
-            known = name in self.record.decisions or name in self.settlement.owned
-            if (held or is_tombstone(document)) and not known:
+            if name in self.record.decisions or name in self.settlement.owned:
+                continue
+            is_only_a_hold = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
+            if is_only_a_hold or is_tombstone(document):
                 yield name, document
 
     def let_go(self) -> tuple[str, ...]:
@@ -208,7 +209,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return self._finished(ended, decision)
         if name in self.record.unused:
             return UnitReport(name, document.unit.kind, Result.REMOVED, detail=_NEVER_RAN)
-        verdict = _RESULTS.get(decision.status, _pending(document))
+        verdict = _RESULTS.get(decision.status, _unfinished_result(document))
         is_ready = decision.status is TeardownStatus.READY
         detail = unstarted if is_ready else self.detail_of(name)
         report = self.recorded_report(name, verdict, detail)
@@ -225,8 +226,8 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def _finished(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
         """Report a teardown that this run started."""
-        recovers = decision.status is not TeardownStatus.UNCERTAIN
-        report = finished_report(ended, ended.started.document.unit.kind, recovers=recovers)
+        needs_recovery = decision.status is TeardownStatus.UNCERTAIN
+        report = finished_report(ended, ended.started.document.unit.kind, recovers=not needs_recovery)
         if isinstance(ended.outcome, Removed):
             report = replace(report, detail=ended.error or ended.outcome.incomplete)
         # It destroyed nothing, so the next run may try again without `nyl recover`.
@@ -237,7 +238,7 @@ class Deletions(Struct, frozen=True, dict=True):
     def _imported(self, name: str) -> UnitReport:
         observed = self.observed_of(name)
         document = self.ledger.desired_of(name)
-        otherwise = _pending(document) if document else Result.REMOVED
+        otherwise = _unfinished_result(document) if document else Result.REMOVED
         imported = name in self.ledger.takeover.imported
         report = imported_report(name, self.kind_of(name), observed, otherwise, imported=imported)
         if document is None and report.verdict is not Result.IMPORTED:
@@ -247,22 +248,23 @@ class Deletions(Struct, frozen=True, dict=True):
     def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
         decision = self._decision(name)
         document = self._document(name)
-        if name in self.settlement.moves and name not in running:
+        has_just_left = name in self.settlement.moves
+        if has_just_left and name not in running:
             return self._newly_leaving(name, leaving)
         observed = self.observed_of(name)
-        condition = observed.condition.reason if observed and observed.condition else ""
-        waiting = observed.teardown.reason if observed and observed.teardown else ""
+        condition_reason = observed.condition.reason if observed and observed.condition else ""
+        wait_reason = observed.teardown.reason if observed and observed.teardown else ""
         if is_uncertain(observed) and decision.status is not TeardownStatus.HELD:
             verdict = UnitState.UNCERTAIN
-            detail = condition
+            detail = condition_reason
         else:
             pending = UnitState.TEARING_DOWN if is_in_progress(document) else UnitState.PENDING_TEARDOWN
             verdict = _STATES.get(decision.status, pending)
-            detail = self.detail_of(name) or condition or waiting
+            detail = self.detail_of(name) or condition_reason or wait_reason
         if name in running:
             verdict = UnitState.RUNNING
         report = self.recorded_report(name, verdict, detail)
-        return replace(report, receipt=_receipt(observed), run=running.get(name) or report.run)
+        return replace(report, receipt=_receipt_status(observed), run=running.get(name) or report.run)
 
     def _newly_leaving(self, name: str, leaving: Leaving | None) -> UnitReport:
         """Report a unit that has left since the last run."""
@@ -276,7 +278,7 @@ class Deletions(Struct, frozen=True, dict=True):
         if condition is not None and is_uncertain(observed):
             verdict = UnitState.UNCERTAIN
             detail = condition.reason
-        return replace(self.recorded_report(name, verdict, detail), receipt=_receipt(observed))
+        return replace(self.recorded_report(name, verdict, detail), receipt=_receipt_status(observed))
 
     def recorded_report(self, name: str, verdict: Result | Action | UnitState, detail: str = "") -> UnitReport:
         """Report a unit with its recorded kind and its most recent run."""
@@ -301,7 +303,8 @@ class Deletions(Struct, frozen=True, dict=True):
             return hold if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
         if decision.status is TeardownStatus.HELD:
             return replace(hold, defers_teardown=True)
-        if decision.stop is not None or isinstance(verdict, Action):
+        is_plan = isinstance(verdict, Action)
+        if decision.stop is not None or is_plan:
             return decision.stop
         if observed is None:
             return None
@@ -355,7 +358,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
 def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
     """Return the actions of a reconcile with --allow-teardown, in teardown order."""
-    rows = {name: _deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
+    rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
     for name in queued_deletions(deletions.record.decisions) & rows.keys():
         if rows[name].cause is Cause.LEAVING_CONSUMER:  # the same run deletes the consumer first
             rows[name] = replace(rows[name], stop=None)
@@ -393,20 +396,20 @@ def _teardown_command(document: DesiredUnit) -> str:
     return combined_masker().mask(text)
 
 
-def _receipt(observed: ObservedUnit | None) -> str:
+def _receipt_status(observed: ObservedUnit | None) -> str:
     return "none" if observed is None or observed.receipt is None else "current"
 
 
-def _pending(document: DesiredUnit) -> Result:
+def _unfinished_result(document: DesiredUnit) -> Result:
     return Result.TEARING_DOWN if is_in_progress(document) else Result.PENDING_TEARDOWN
 
 
-def _deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
+def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
     record = deletions.record
     decision = record.decisions[name]
     document = record.documents[name]
     effect = record.effects[name]
-    verdict = _BLOCKED_ACTIONS.get(decision.status, _ACTIONS[effect])
+    verdict = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
     detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
     if verdict is Action.BLOCKED:
         detail = f"{decision.status.value}, waits for an operator: {detail}"
@@ -417,8 +420,8 @@ def _deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitR
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
     # A plan looks past --allow-teardown, but its cause is that of a reconcile without the option.
     grant = decision.grant
-    needs_permission = grant is not None and grant.teardown
-    if needs_permission and report.cause is not Cause.TEARDOWN_WAIT:
+    needs_allow_teardown = grant is not None and grant.teardown
+    if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
         return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant))
     return report
 
@@ -429,28 +432,50 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
         return ""
     if decision.cause is Cause.NEWER_COMMIT:
         return ""
-    policy = effective_policy(approval_policy(document.resolved_spec), observed)
-    resumes = is_in_progress(document) and repair_of(observed) is None
-    is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
-    overrides = is_used and are_local(decision.dependents)
     allow = [] if is_permitted(document) else ["--allow-teardown"]
-    approve = [approve_option(document.unit.name, policy)] if policy and not resumes else []
-    overriding = ["--allow-dependents"] if overrides else []
-    if document.readiness and not is_in_progress(document):
-        overriding.append("--allow-incomplete")
-    options = " and ".join([*allow, *overriding, *approve])
+    overrides = _overriding_options(decision, document)
+    approve = _approve_options(document, observed)
+    options = " and ".join([*allow, *overrides, *approve])
     if not options:
         return ""
     # In a workflow, one approval replaces both --allow-teardown and --approve.
     approval = ["an approval"] if allow or approve else []
-    in_workflow = " and ".join([*approval, *overriding])
+    in_workflow = " and ".join([*approval, *overrides])
+    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), _obstacles(decision, document))
 
-    why = f", because it is {decision.reason}" if overrides else ""
+
+def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> list[str]:
+    options: list[str] = []
+    if _is_used_only_locally(decision):
+        options.append("--allow-dependents")
+    if document.readiness and not is_in_progress(document):
+        options.append("--allow-incomplete")
+    return options
+
+
+def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> list[str]:
+    policy = effective_policy(approval_policy(document.resolved_spec), observed)
+    keeps_its_approval = is_in_progress(document) and repair_of(observed) is None
+    if not policy or keeps_its_approval:
+        return []
+    return [approve_option(document.unit.name, policy)]
+
+
+def _obstacles(decision: TeardownDecision, document: DesiredUnit) -> str:
+    is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
+    is_used_only_locally = _is_used_only_locally(decision)
+    text = ""
+    if is_used_only_locally:
+        text += f", because it is {decision.reason}"
     if document.readiness:
-        why += f", because {'; '.join(document.readiness)}"
-    if is_used and not overrides:
-        why += f"; starts once it is no longer {decision.reason}"
-    return Sentence("needs ", Phrase(options, in_workflow=in_workflow), why)
+        text += f", because {'; '.join(document.readiness)}"
+    if is_used and not is_used_only_locally:
+        text += f"; starts once it is no longer {decision.reason}"
+    return text
+
+
+def _is_used_only_locally(decision: TeardownDecision) -> bool:
+    return decision.status is TeardownStatus.HAS_DEPENDENTS and are_local(decision.dependents)
 
 
 def _deletion_reason(document: DesiredUnit, leaving: Leaving | None) -> str:

@@ -212,7 +212,8 @@ class LifecycleWork(Struct):
         undo_settlement(ledger, self.settlement, kept)
         record = self.record
         # The newer state may hold a unit that this run retained or released, so those are decided again.
-        for name in {*record.released, *record.retained, *record.unused, *record.heirs} - kept:
+        changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
+        for name in changed_without_teardown - kept:
             ledger.dropped.discard(name)
             ledger.desired.pop(name, None)
         # Finished teardowns are not decided again, so the report would lose these details of them.
@@ -303,8 +304,8 @@ class Teardowns:
         """Decide on a unit and, once its deletion is complete, on the producers that waited only for it."""
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
-            is_complete = self._decide_unit(name, waits={})
-            if not is_complete:
+            stops_leaving = self._decide_unit(name, waits={})
+            if not stops_leaving:
                 self._offer(name, unblocked)
                 return unblocked
         for producer in self._graph.complete(name, removed=name in self.ledger.dropped):
@@ -406,8 +407,8 @@ class Teardowns:
         for name in order:
             if name not in leaving:
                 continue
-            is_complete = self._decide_unit(name, waits)
-            if is_complete:
+            stops_leaving = self._decide_unit(name, waits)
+            if stops_leaving:
                 self._graph.leaving.remove(name)
         return self.record.decisions
 
@@ -539,19 +540,32 @@ class Teardowns:
         torn_down = {name for name in leaving if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
         keeping = {name for name in leaving if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
         pass_through = set(filter(self._retention.is_pass_through, leaving - torn_down))
+
+        used_by_keeping: set[str] = set()
         for name in keeping - torn_down:
-            keeping |= pass_through & self._retention.reachable_via_pass_through(name, needs)
+            used_by_keeping |= pass_through & self._retention.reachable_via_pass_through(name, needs)
         # Once such a unit is released, nothing would stop another environment from tearing down its producers.
+        foreign_producers = self._foreign_producers(keeping | used_by_keeping)
+        used_from_elsewhere = self._pass_through_used_elsewhere(needs, pass_through, torn_down)
+
+        protecting = (keeping | used_by_keeping | used_from_elsewhere) - torn_down
+        return protected_producers(needs, reversed(order), protecting, torn_down, foreign_producers)
+
+    def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
         others = self.work.others
-        foreign = {}
-        if others is not None and not self.work.permissions.allow_dependents:
-            foreign = {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in keeping}
+        if others is None or self.work.permissions.allow_dependents:
+            return {}
+        recorded = self.ledger.recorded
+        return {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in names}
+
+    def _pass_through_used_elsewhere(self, needs: Needs, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
+        found: set[str] = set()
         # A persistent unit of another environment cannot inherit their producers, because this run lacks its lease.
         for name in pass_through:
-            behind = self._retention.reachable_via_pass_through(name, needs)
-            if behind & torn_down and self._persistent_elsewhere(name):
-                keeping |= {name, *(behind & pass_through)}
-        return protected_producers(needs, reversed(order), keeping - torn_down, torn_down, foreign)
+            producers = self._retention.reachable_via_pass_through(name, needs)
+            if producers & torn_down and self._persistent_elsewhere(name):
+                found |= {name, *(producers & pass_through)}
+        return found
 
     def _persistent_elsewhere(self, unit: str) -> list[Dependent]:
         """Return the persistent units of other environments that use a unit."""

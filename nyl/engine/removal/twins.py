@@ -37,7 +37,7 @@ from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import Driver
 
-_SHARED_FIELDS = 2
+_MIN_EQUAL_FIELDS = 2
 """The number of equal fields from which two specs that differ in one field count as similar."""
 
 
@@ -63,18 +63,19 @@ class TwinSearch:
             if document.unit.kind != SCRIPT_KIND:
                 continue
             # A requested teardown overrides the guess, and a script that never started has nothing to delete.
-            is_undecided = follows_source(document) and may_exist(document, observed)
-            if is_undecided and not self._is_kept(document):
+            if not follows_source(document):
+                continue
+            if may_exist(document, observed) and not self._is_kept(document):
                 yield document
 
     def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
         """Yield a script's twins: the one that an earlier run found, those that remain, and those that enter."""
-        for twin in chain(self._known(document), self._remaining(document)):
+        for twin in chain(self._recorded_twins(document), self._twins_by_outputs(document)):
             if not _is_separate(document, twin.unit):
                 yield twin
         # A script that is still declared, as under `nyl teardown --all`, was not renamed.
         if document.unit.name not in self._scripts_of(self._environment):
-            yield from self._entering(document)
+            yield from self._twins_by_declaration(document)
 
     def survives_decommission(self, twin: LookAlike) -> bool:
         """Return whether `nyl teardown --all` leaves a twin's resources in place."""
@@ -85,7 +86,7 @@ class TwinSearch:
             return self._is_kept(self._recorded[name]) or name in self._needed
         return twin.unit.deletion_policy is DeletionPolicy.RETAIN
 
-    def _known(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def _recorded_twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the twin that an earlier run recorded, under its current name. It no longer looks new to this run."""
         address = document.twin
         if not address and document.deletion is not None:
@@ -98,9 +99,9 @@ class TwinSearch:
                 yield LookAlike(unit, shares_resources=True, environment=environment or None)
         # A twin that is no longer declared keeps its resources while it is held or retained.
         if not environment and name in self._recorded:
-            yield from self._if_remaining(self._recorded[name], document)
+            yield from self._as_twin_if_it_stays(self._recorded[name], document)
 
-    def _remaining(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def _twins_by_outputs(self, document: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the remaining scripts that have the same teardown inputs and returned the same outputs."""
         name = document.unit.name
         result = result_of(document, self._ledger.observed_of(name))
@@ -109,7 +110,7 @@ class TwinSearch:
             return
         for other in self._by_result.get(result, ()):
             if other != name and not reads_own_name(document, UnitAddress(other, self._environment)):
-                yield from self._if_remaining(self._recorded[other], document)
+                yield from self._as_twin_if_it_stays(self._recorded[other], document)
 
     @cached_property
     def _by_result(self) -> Mapping[str | None, list[str]]:
@@ -138,7 +139,7 @@ class TwinSearch:
         # A tombstone without a teardown keeps only its receipt.
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
-    def _if_remaining(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
+    def _as_twin_if_it_stays(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield a recorded unit that is declared, held or retained, or that is needed while `leaving` is not."""
         name = document.unit.name
         driver = self._workspace.recorded_driver(document.unit)
@@ -155,7 +156,7 @@ class TwinSearch:
             checked = as_checked(document, driver, self._workspace)
             yield LookAlike(checked.rendered, shares_resources=True)
 
-    def _entering(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def _twins_by_declaration(self, document: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the declared scripts that may have taken over a leaving script's resources, in any environment."""
         declared = self._units(self._commit, self._environment).keys()
         for environment in (self._environment, *self._other_environments()):
@@ -164,18 +165,18 @@ class TwinSearch:
                 if not has_same_teardown(document, UnitAddress(unit.name, environment), unit.spec, declared):
                     continue
                 # A shared claim is proof. Equal text is not, because unrelated scripts may always have shared it.
-                if have_claims(document.spec, unit.spec) or self._enters(unit, environment, document):
+                if have_claims(document.spec, unit.spec) or self._has_become_equal(unit, environment, document):
                     yield LookAlike(unit, shares_resources=True, environment=foreign)
 
     def _other_environments(self) -> list[str]:
         """Return the other environments that a script may have entered since the last run."""
         # Nothing has entered another environment since a run of this commit, so those need not be rendered.
-        if self._baselines() == [self._commit]:
+        if self._last_run_commits() == [self._commit]:
             return []
         project = self._workspace.partial_project_at(self._commit)
         return sorted(project.environments.keys() - {self._environment})
 
-    def _enters(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+    def _has_become_equal(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit's teardown has become equal since the leaving unit's environment was last recorded."""
         if self._is_new(unit, environment, leaving):
             return True
@@ -185,7 +186,7 @@ class TwinSearch:
         address = UnitAddress(unit.name, environment)
         declared = self._units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
-        return not all(has_same_teardown(leaving, address, spec, declared) for spec in earlier)
+        return any(not has_same_teardown(leaving, address, spec, declared) for spec in earlier)
 
     def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
         """Yield the spec that a unit would be torn down with, or else its declarations at the last recorded commits."""
@@ -194,7 +195,7 @@ class TwinSearch:
             if recorded is not None and recorded.unit.uid is not None:
                 yield for_teardown(recorded, self._ledger.observed_of(unit.name)).spec
                 return
-        for commit in filter(self._has_commit, self._baselines()):
+        for commit in filter(self._has_commit, self._last_run_commits()):
             units = self._units(commit, environment)
             for name in (unit.name, *unit.former_names):
                 if name in units:
@@ -204,14 +205,15 @@ class TwinSearch:
         """Return whether a unit was not declared at a commit that the leaving unit's environment last recorded."""
         names = {unit.name, *unit.former_names}
         record = self._ledger.snapshot.environment_record
-        commits = self._baselines()
+        commits = self._last_run_commits()
         if record is not None and environment == self._environment:
             # The record lists the environment's units, so its commit need not be rendered.
             if names.isdisjoint(record.ownership):
                 return True
-            commits.remove(record.source_commit)
+            commits = [commit for commit in commits if commit != record.source_commit]
             # Earlier releases recorded no twin for a unit that left while it was held, or in a run with --unit.
-            if leaving.deletion is None and leaving.unit.name not in record.ownership:
+            left_without_deletion = leaving.deletion is None and leaving.unit.name not in record.ownership
+            if left_without_deletion:
                 commits.append(leaving.source_commit)
         for commit in commits:
             # After a force push, nothing shows that the unit was there before.
@@ -221,7 +223,7 @@ class TwinSearch:
                 return True
         return False
 
-    def _baselines(self) -> list[str]:
+    def _last_run_commits(self) -> list[str]:
         """Return the commits of the last transition and of the dead runs since."""
         commits = []
         record = self._ledger.snapshot.environment_record
@@ -313,7 +315,8 @@ class _LookAlikeSearch:
         unmatched = [unit for unit in candidates if unit.former_names and unit.name not in self._state.desired]
         if not unmatched:
             return None
-        if self._history is not None and self._history(leaving) is not None:
+        has_history = self._history is not None and self._history(leaving) is not None
+        if has_history:
             return None
         return unmatched[0]
 
@@ -397,16 +400,16 @@ def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
 
 def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
     environment = ledger.snapshot.environment
-    similar = ledger.look_alikes[old]
-    new = similar.unit
-    if similar.environment is None:
+    match = ledger.look_alikes[old]
+    new = match.unit
+    if match.environment is None:
         has_run = ledger.provenance_of(new.name) is not None
         return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
     fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
     if new.name == old:
-        steps = move_steps(old, environment, similar.environment)
-        fix = Sentence(f"if it has not run in {similar.environment} yet, ", steps, "; otherwise ", fix)
-    message = f"unit {old} is leaving {environment} and resembles unit {similar.address} ({new.location})"
+        steps = move_steps(old, environment, match.environment)
+        fix = Sentence(f"if it has not run in {match.environment} yet, ", steps, "; otherwise ", fix)
+    message = f"unit {old} is leaving {environment} and resembles unit {match.address} ({new.location})"
     return Diagnostic(Code.UNIT_MOVED, message, fix, Severity.WARNING, environment, old, new.location)
 
 
@@ -492,6 +495,6 @@ def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | N
         return None
     fields = before.keys() | after.keys()
     equal = {field for field in fields if before.get(field) == after.get(field)}
-    if len(fields - equal) == 1 and len(equal) >= _SHARED_FIELDS:
+    if len(fields - equal) == 1 and len(equal) >= _MIN_EQUAL_FIELDS:
         return LookAlike(rendered, shares_resources=False)
     return None
