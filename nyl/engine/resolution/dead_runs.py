@@ -57,30 +57,39 @@ def load_ledger(
     of another state, and NYL-MOVE-INVALID.
     """
     breaks = unrecorded_breaks(snapshot.lease, snapshot.runs)
-    dead = importable_runs(snapshot, now)
-    # The results of another state's run describe other resources, and must not be imported.
-    for ref in dead.values():
-        store.check_own(snapshot, ref)
-    oldest_first = {run: _without_void_results(dead[run], snapshot) for run in sort_runs(dead)}
-    runs = with_stored_names(oldest_first, snapshot)
+    runs = _runs_to_import(store, snapshot, now)
     rendered = {name: unit.rendered for name, unit in units.items()}
     try:
         renames = find_renames(rendered, snapshot, runs, history)
     except NylError as error:
-        if not (skips_invalid_renames and error.diagnostic.code is Code.MOVE_INVALID):
+        is_invalid_rename = error.diagnostic.code is Code.MOVE_INVALID
+        if not (skips_invalid_renames and is_invalid_rename):
             raise
         renames = {}
-    ledger = replace(ledger_of(store, snapshot), renames=renames).overlay(snapshot)
+    empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
+    ledger = empty_ledger.overlay(snapshot)
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
+
     renaming = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
-    newer = {run: frozenset(map(renaming.name, _newer(store, snapshot, ref))) for run, ref in runs.items()}
-    runs = {run: renaming.run(ref) for run, ref in runs.items()}
-    ledger.takeover = take_over(ledger.snapshot, runs, breaks, newer, now)
+    newer: dict[str, frozenset[str]] = {}
+    for run, ref in runs.items():
+        newer[run] = frozenset(map(renaming.name, _units_with_newer_result(store, snapshot, ref)))
+    renamed_runs = {run: renaming.run(ref) for run, ref in runs.items()}
+    ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, newer, now)
     settle_without_keys(ledger, units)
     return ledger
+
+
+def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
+    dead = importable_runs(snapshot, now)
+    # The results of another state's run describe other resources, and must not be imported.
+    for ref in dead.values():
+        store.check_own(snapshot, ref)
+    oldest_first = {run: _without_results_of_removed_preview(dead[run], snapshot) for run in sort_runs(dead)}
+    return with_stored_names(oldest_first, snapshot)
 
 
 def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
@@ -112,16 +121,17 @@ def interrupted_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
 def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRecord]:
     """Return the dead reconciles that are more recent than the environment's record, oldest first."""
     dead = importable_runs(snapshot, now)
-    refs = (dead[run] for run in sort_runs(dead))
-    return [ref.record for ref in refs if ref.record.operation == "reconcile" and _is_recent(ref, snapshot)]
+    reconciles = (dead[run] for run in sort_runs(dead) if dead[run].record.operation == "reconcile")
+    return [ref.record for ref in reconciles if _is_newer_than_state(ref, snapshot)]
 
 
-def _is_recent(ref: RunRef, snapshot: StateSnapshot) -> bool:
+def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     record = ref.record
     if record.read_observed == snapshot.observed_commit:
         return True
     # An outdated clone's rollback read an old state, but it lasts until its units are deployed again.
-    if record.local and record.chosen_by is not None:
+    used_source_option = record.chosen_by is not None
+    if record.local and used_source_option:
         return any(not has_later_receipt(snapshot.observed.get(unit), record.run) for unit in ref.desired)
     # A runner that lost its lease can push results after later runs were recorded. Its commit is no longer deployed.
     return False
@@ -135,9 +145,11 @@ def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
-    if availability.free or not availability.importable:
+    may_have_live_run = not availability.importable
+    if availability.free or may_have_live_run:
         return snapshot
-    take().abandon()
+    session = take()
+    session.abandon()
     return store.read()
 
 
@@ -145,23 +157,23 @@ def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> Non
     """Settle the results that need no execution key, and those of units that were deselected or changed kind."""
     takeover = ledger.takeover
     for name in takeover.settled_at_once:
-        ledger.settle(name, None)
+        ledger.settle(name, key=None)
     for name in takeover.pending:
         unit = units.get(name)
-        left = takeover.kind_left(name)
-        kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
-        has_changed_kind = left is not None and left != kind
+        started_kind = takeover.kind_left(name)
+        declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
+        has_changed_kind = started_kind is not None and started_kind != declared_kind
         if unit is None or has_changed_kind:
-            ledger.settle(name, None)
+            ledger.settle(name, key=None)
 
 
 def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identity) -> None:
     """Push the clone's saved runs and delete their copies. Those of other states are skipped."""
     for saved in copies.load():
         snapshot = store.read()
-        if _mismatch(store, saved, snapshot) is not None:
+        if _wrong_state_error(store, saved, snapshot) is not None:
             continue
-        has_ended = _restore(store, saved, snapshot, identity)
+        has_ended = _push_saved_run(store, saved, snapshot, identity)
         # A run that is still alive may save more results in its copy.
         if has_ended:
             copies.discard(saved.run.record.run)
@@ -170,13 +182,13 @@ def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identit
 def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> None:
     """Push a saved run from a file. Raises NYL-RECOVER-REFUSED if it belongs to another state."""
     snapshot = store.read()
-    error = _mismatch(store, saved, snapshot)
+    error = _wrong_state_error(store, saved, snapshot)
     if error is not None:
         raise error
-    _restore(store, saved, snapshot, identity)
+    _push_saved_run(store, saved, snapshot, identity)
 
 
-def _without_void_results(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
+def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
     """Reduce a run of a removed preview to its starts, so that its units count as uncertain in the new preview.
 
     The removal may have deleted its resources, or the run may have created them afterwards.
@@ -189,7 +201,7 @@ def _without_void_results(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
     return RunRef(ref.commit, record, started)
 
 
-def _newer(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
+def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
     """Return the dead run's units for which the state has a more recent result."""
     units = ref.checkpoints.keys() | ref.record.executing.keys()
     # Without the commit that the run read, any recorded result may be the newer one.
@@ -198,7 +210,7 @@ def _newer(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset
     return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
 
 
-def _mismatch(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
+def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
     """Return the error for a saved run whose results belong in another state, or None."""
     record = saved.run.record
     environment = snapshot.environment
@@ -223,7 +235,7 @@ def _is_of_other_state(store: StateStore, saved: "SavedRun", snapshot: StateSnap
     return is_foreign(saved.run.record, store.refs.location, snapshot.record)
 
 
-def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
+def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
     """Push whatever the remote lacks, and return whether the run has ended."""
     access = store.access
     run = saved.run.record.run
@@ -231,7 +243,7 @@ def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, iden
     store.check_project(snapshot)
     for _ in attempts(access.clock.sleep, _TRIES):
         before = snapshot
-        updates = _updates(store, saved.run, snapshot, Committer(identity, access.clock.now()))
+        updates = _prepare_push(store, saved.run, snapshot, Committer(identity, access.clock.now()))
         if not updates:
             access.on_wait(f"the saved run {run} has no results that are missing from the state")
             break
@@ -242,7 +254,8 @@ def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, iden
         snapshot = store.read()
         pushed = snapshot.runs.get(run)
         # The push may have arrived although it was reported as failed.
-        if pushed is not None and pushed.commit == updates[0].new:
+        run_update = updates[0]
+        if pushed is not None and pushed.commit == run_update.new:
             break
         # If a ref moved, the push only lost a race. Otherwise the remote refused it.
         moved = (snapshot.lease_commit, pushed) != (before.lease_commit, before.runs.get(run))
@@ -254,7 +267,7 @@ def _restore(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, iden
     return saved.run.record.state is RunState.FINISHED or run not in alive
 
 
-def _updates(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
+def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
     """Write the run ref's commit, and release the lease if the run finished without releasing it."""
     run = saved.record.run
     lease = snapshot.lease
@@ -262,22 +275,26 @@ def _updates(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committe
     if stored is None or run in recorded_runs(lease, {run: stored.commit}):
         restored = _late_results(store, saved, snapshot)
     else:
-        restored = _merged(saved, stored)
+        restored = _merged_with_stored(saved, stored)
     if restored is None:
         return []
+
     parent = stored.commit if stored else None
-    files = RunLayout().files(Batch(restored.checkpoints, restored.desired))
+    files = RunLayout().files(Batch(checkpoints=restored.checkpoints, starting=restored.desired))
     parents = (parent,) if parent else ()
-    specs = [replace(committer.run(restored.record, files, parents), from_nothing=True)]
-    expected = {store.refs.run(run): parent}
+    run_spec = replace(committer.run(restored.record, files, parents), from_nothing=True)
+    run_ref = store.refs.run(run)
     holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
-    if holds_lease and restored.record.state is RunState.FINISHED:
-        assert lease is not None
-        assert snapshot.lease_commit is not None
-        specs.append(committer.lease(successor(lease, LeaseState.FINISHED), (snapshot.lease_commit,)))
-        expected[store.refs.lease] = snapshot.lease_commit
-    commits = store.access.writer.write(specs)
-    return [RefUpdate(ref, new, old) for (ref, old), new in zip(expected.items(), commits, strict=True)]
+    releases_lease = holds_lease and restored.record.state is RunState.FINISHED
+    if not releases_lease:
+        (run_commit,) = store.access.writer.write([run_spec])
+        return [RefUpdate(run_ref, run_commit, parent)]
+
+    assert lease is not None
+    assert snapshot.lease_commit is not None
+    lease_spec = committer.lease(successor(lease, LeaseState.FINISHED), (snapshot.lease_commit,))
+    run_commit, lease_commit = store.access.writer.write([run_spec, lease_spec])
+    return [RefUpdate(run_ref, run_commit, parent), RefUpdate(store.refs.lease, lease_commit, snapshot.lease_commit)]
 
 
 def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> RunRef | None:
@@ -286,25 +303,23 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
     All others are dropped, so that an old file cannot bring back a unit that was removed since.
     """
     run = saved.record.run
-    read = saved.record.read_observed
+    read_commit = saved.record.read_observed
     saved = with_stored_names({run: saved}, snapshot)[run]
     # Without the commit that the run read, any recorded result may have changed since.
     changed: Collection[str] = snapshot.observed.keys()
-    if read:
-        changed = store.changed_since(snapshot, read)
-    useful = {unit for unit in saved.checkpoints if _is_missing(unit, saved, snapshot, unit in changed)}
+    if read_commit:
+        changed = store.changed_since(snapshot, read_commit)
+    missing = {unit for unit in saved.checkpoints if _is_missing(unit, saved, snapshot, has_changed=unit in changed)}
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
-    if useful <= evidence.keys():
+    if missing <= evidence.keys():
         return None
-    return RunRef(
-        "",
-        replace(saved.record, state=RunState.FINISHED, executing={}),
-        {unit: document for unit, document in saved.desired.items() if unit in useful},
-        {unit: checkpoint for unit, checkpoint in saved.checkpoints.items() if unit in useful},
-    )
+    record = replace(saved.record, state=RunState.FINISHED, executing={})
+    start_records = {unit: document for unit, document in saved.desired.items() if unit in missing}
+    checkpoints = {unit: checkpoint for unit, checkpoint in saved.checkpoints.items() if unit in missing}
+    return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)
 
 
-def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, changed: bool) -> bool:
+def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
     """Check whether the state is still waiting for the result of this execution."""
     result = saved.checkpoints[unit].observed
     started = saved.desired.get(unit)
@@ -317,7 +332,7 @@ def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, changed: bool
     run = saved.record.run
     observed = snapshot.observed.get(unit)
     # An operator allowed a retry, which has not run yet.
-    if not changed:
+    if not has_changed:
         return _has_receipt_of(result, run) and started.execution_key == desired.execution_key
     if observed is None or observed.condition is None:
         return False
@@ -334,7 +349,7 @@ def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
     return observed.receipt is not None and observed.receipt.run == run
 
 
-def _merged(saved: RunRef, stored: RunRef) -> RunRef | None:
+def _merged_with_stored(saved: RunRef, stored: RunRef) -> RunRef | None:
     """Return the contents of a run ref that is not imported yet, or None if the saved run adds nothing."""
     if saved.record.state is RunState.FINISHED:
         return replace(saved, record=replace(saved.record, breaks=stored.record.breaks))
@@ -347,6 +362,5 @@ def _merged(saved: RunRef, stored: RunRef) -> RunRef | None:
     if not missing:
         return None
     executing = {unit: key for unit, key in stored.record.executing.items() if unit not in missing}
-    return replace(
-        stored, record=replace(stored.record, executing=executing), checkpoints={**stored.checkpoints, **missing}
-    )
+    record = replace(stored.record, executing=executing)
+    return replace(stored, record=record, checkpoints={**stored.checkpoints, **missing})

@@ -53,8 +53,8 @@ class Forks:
         self._environment = prepared.environment
         self._store = store
         self._ledger = ledger
-        self._commit = source.commit
-        self._tip = source.snapshot.base if source.snapshot else source.commit
+        self._source_commit = source.commit
+        self._history_tip = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
 
@@ -63,9 +63,10 @@ class Forks:
         fork = self._fork(recorded)
         if fork.relation is Relation.UNKNOWN:
             return None
-        is_changed = partial(self._has_own_version, unit, recorded, fork.bases)
+        if fork.relation is Relation.DIVERGED:
+            return not self._has_own_version(unit, recorded, fork.bases)
         # The rule for forward-only units counts every ancestor as older, even if the unit is unchanged.
-        return keeps_unit(fork.relation, is_changed, is_forward_only=True)
+        return fork.relation is Relation.OLDER
 
     def is_diverged(self, recorded: str) -> bool:
         """Return whether neither the source commit nor a recorded one contains the other, as with a hotfix."""
@@ -74,8 +75,8 @@ class Forks:
     def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
         """Return whether a unit that a recorded commit declares is only missing from the source, and not removed."""
         fork = self._fork(recorded)
-        is_changed = partial(self._has_removed, document, fork.bases)
-        return keeps_unit(fork.relation, is_changed, is_forward_only=is_forward_only)
+        has_removed = partial(self._has_removed, document, fork.bases)
+        return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
 
     def removes(self, document: DesiredUnit, spared_since: str) -> bool:
         """Return whether the source has removed a unit that an earlier source commit merely lacked."""
@@ -87,7 +88,7 @@ class Forks:
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
-        return self._changes_ownership(former.unit, former.names, fork.bases)
+        return self._adds_or_removes(former.unit, former.names, fork.bases)
 
     def rolls_back_removal(self, document: DesiredUnit, recorded: str) -> bool:
         """Return whether the source is an ancestor of a recorded commit that no longer declares a unit."""
@@ -98,30 +99,35 @@ class Forks:
 
     def _find_fork(self, recorded: str) -> _Fork:
         """Relate the source commit to a recorded one. A snapshot counts as its base."""
-        tip = self._tip
-        if tip is None or recorded == self._commit:
+        if self._history_tip is None or recorded == self._source_commit:
             return _Fork(Relation.CONTAINS)
-        access = self._store.access
         with suppress(NylError):
-            commit = access.base_commit(recorded)
-            repository = self._workspace.repository
-            if is_known_ancestor(repository, commit, tip):
-                return _Fork(Relation.CONTAINS)
-            refs = SourceRemote(self._workspace).refs
-            is_older = precedes(repository, refs, tip, commit, ())
-            # The comparison has shown whether the commit has parents, so only a snapshot is fetched with its files.
-            compared = access.base_commit(commit, fetch=True)
-            if compared != commit:
-                is_older = compared != tip and precedes(repository, refs, tip, compared, ())
-            if is_older is None:
-                return _Fork(Relation.UNKNOWN)
-            if is_older:
-                return _Fork(Relation.OLDER)
-            if search_history(refs, compared, [tip]):
-                return _Fork(Relation.CONTAINS)
-            self._fetch_files(compared)
-            return _Fork(Relation.DIVERGED, combined_merge_bases(refs, compared, tip))
+            return self._compare_histories(self._history_tip, recorded)
         return _Fork(Relation.UNKNOWN)
+
+    def _compare_histories(self, source: str, recorded: str) -> _Fork:
+        access = self._store.access
+        recorded = access.base_commit(recorded)
+        repository = self._workspace.repository
+        if is_known_ancestor(repository, recorded, source):
+            return _Fork(Relation.CONTAINS)
+
+        remote = SourceRemote(self._workspace).refs
+        is_source_older = precedes(repository, remote, source, recorded, refs=())
+        # The comparison has shown whether the commit has parents, so only a snapshot is fetched with its files.
+        snapshot_base = access.base_commit(recorded, fetch=True)
+        if snapshot_base != recorded:
+            recorded = snapshot_base
+            is_source_older = recorded != source and precedes(repository, remote, source, recorded, refs=())
+        if is_source_older is None:
+            return _Fork(Relation.UNKNOWN)
+        if is_source_older:
+            return _Fork(Relation.OLDER)
+
+        if search_history(remote, recorded, tips=[source]):
+            return _Fork(Relation.CONTAINS)
+        self._fetch_files(recorded)
+        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded, source))
 
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)
@@ -131,7 +137,7 @@ class Forks:
         if not bases:
             return True
         base_versions = [self._version_at(unit, base) for base in bases]
-        if has_own_change(self._versions.version(unit, self._commit), base_versions):
+        if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
             return True
         return all(self._has_recorded_changes(unit, recorded, base) for base in bases)
 
@@ -146,7 +152,7 @@ class Forks:
         # The recorded version cannot be read, so nothing shows that the source has it.
         if not units:
             return False
-        commits = (base, recorded, self._commit)
+        commits = (base, recorded, self._source_commit)
         # Any file may be an input of such a unit, so the source must have all of the recorded side's changes.
         if any(versions.has_undeclared_inputs(each, recorded) for each in units):
             trees = [versions.whole_tree(commit) for commit in commits]
@@ -173,11 +179,12 @@ class Forks:
 
     def _has_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side removed or disabled a unit. Without a base, its whole history counts."""
-        return self._changes_ownership(document.unit, (document.unit.name, *former_names(document)), bases)
+        return self._adds_or_removes(document.unit, (document.unit.name, *former_names(document)), bases)
 
-    def _changes_ownership(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
+    def _adds_or_removes(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
         history = DeclarationHistory(self._workspace, self._environment)
-        return history.changes_ownership(unit, frozenset(names), self._commit, self._tip or self._commit, bases)
+        tip = self._history_tip or self._source_commit
+        return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)
 
 
 def undone_hotfix(
@@ -185,7 +192,8 @@ def undone_hotfix(
 ) -> tuple[Diagnostic, ...]:
     """Warn if a version that a person has chosen or proposed lacks the deployed hotfix. A rollback is not a hotfix."""
     pause = snapshot.pause
-    if pause is not None and pause.current_commit == pause.restored_commit:
+    is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
+    if is_at_rollback:
         return ()
     return replaced_override(workspace, prepared, store, snapshot)
 
@@ -198,13 +206,13 @@ def replaced_override(
     commit = prepared.source.commit
     if record is None or record.source_commit == commit:
         return ()
-    if not _is_override(prepared, store, snapshot):
+    if not _was_deployed_with_source_option(prepared, store, snapshot):
         return ()
     remote = SourceRemote(workspace)
 
     @cache
     def is_merged(deployed: str) -> bool | None:
-        return precedes(workspace.repository, remote.refs, deployed, commit, ())
+        return precedes(workspace.repository, remote.refs, deployed, commit, refs=())
 
     if is_merged(record.source_commit):
         return ()
@@ -213,10 +221,10 @@ def replaced_override(
         desired = snapshot.desired.get(unit)
         if desired is None:
             continue
-        text = _going_back(prepared, desired, record.ownership)
+        description = _going_back(prepared, desired, record.ownership)
         # A unit that was last deployed from a merged commit has no change of the override to lose.
-        if text and not is_merged(desired.source_commit):
-            units.append(text)
+        if description and not is_merged(desired.source_commit):
+            units.append(description)
     if not units:
         return ()
     return (_override_warning(prepared, record.source_commit, units),)
@@ -247,25 +255,27 @@ def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: C
     name = desired.unit.name
     if name in prepared.units:
         return None if declares_as_recorded(prepared, desired) else name
-    known = {name, *former_names(desired)}
-    for new, unit in prepared.units.items():
-        if new in recorded or known.isdisjoint((new, *unit.rendered.former_names)):
+    recorded_names = {name, *former_names(desired)}
+    for new_name, unit in prepared.units.items():
+        if new_name in recorded:
+            continue
+        if recorded_names.isdisjoint((new_name, *unit.rendered.former_names)):
             continue
         has_same_spec = {**desired.spec, "movedFrom": None} == {**unit.rendered.spec, "movedFrom": None}
-        has_same_files = desired.inputs.files == prepared.inputs[new].record.files
+        has_same_files = desired.inputs.files == prepared.inputs[new_name].record.files
         if has_same_spec and has_same_files:
             return None
-        return f"{name} (renamed to {new})"
+        return f"{name} (renamed to {new_name})"
     return f"{name} (leaves)"
 
 
-def _is_override(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
+def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
     """Return whether --source selected the deployed commit, as far as that is known without a round trip."""
     promotion = prepared.source.promotion
     record = snapshot.environment_record
     access = store.access
     # A shallow clone may lack the transition that the last step reads.
-    if record is not None and record.override is not None and record.override.source_commit == record.source_commit:
+    if snapshot.override is not None:
         return True
     if promotion is not None and record is not None:
         # If the promoted commit was already applied, only --source can have replaced it since.

@@ -41,8 +41,8 @@ def recall_former_units(
 ) -> dict[str, Resolution]:
     """Restore the released units' records in the ledger, and return the resolutions of those that stay unrecorded."""
     resolutions = {}
-    newer = _newer_units(prepared, ledger)
-    rolled_back = list(_unreleased_scripts(prepared, ledger, forks, newer))
+    newer_units = _newer_units(prepared, ledger)
+    returning_scripts = list(_unreleased_scripts(prepared, ledger, forks, newer_units))
     for name, former in _still_declared(prepared, ledger, forks):
         if former.moved_to is not None:
             resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
@@ -52,11 +52,12 @@ def recall_former_units(
         except NylError as error:
             # Without its receipt, the script would run a second time.
             why = f"it has run before, and its record cannot be read: {error.diagnostic.message}"
-            resolutions[name] = _unrecorded(prepared.name, name, why)
+            resolutions[name] = _blocked_without_record(prepared.name, name, why)
             continue
-        if not forks.is_diverged(former.removed_at):
-            rolled_back.append(name)
-    ledger.replacements = dict.fromkeys(rolled_back, newer)
+        is_hotfix = forks.is_diverged(former.removed_at)
+        if not is_hotfix:
+            returning_scripts.append(name)
+    ledger.replacements = dict.fromkeys(returning_scripts, newer_units)
     # --reapply is how an operator runs such a unit as a new one.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
@@ -69,10 +70,13 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
     environment = ledger.snapshot.environment
     for name, newer in sorted(ledger.replacements.items()):
         resolution = resolutions[name]
-        has_run = ledger.observed_of(name) != ledger.restored.get(name, ledger.snapshot.observed.get(name))
+        observed_at_start = ledger.restored.get(name, ledger.snapshot.observed.get(name))
+        has_new_result = ledger.observed_of(name) != observed_at_start
         has_work = resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
+        if has_new_result or has_work:
+            continue
         # A forward-only unit has its own warning.
-        if has_run or has_work or resolution.is_skipped:
+        if resolution.is_skipped:
             continue
         condition = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
         message = f"the rollback skips unit {name}{condition}, because it ran before it was removed"
@@ -104,43 +108,43 @@ def _unreleased_scripts(
     if record is None or not newer:
         return
     recorded = ledger.recorded
-    commits = {recorded[name].source_commit for name in newer}
+    newer_commits = {recorded[name].source_commit for name in newer}
     # The stored ownership set predates a dead run that is only now imported.
-    is_outdated = not ledger.takeover.touched.isdisjoint(newer)
+    is_ownership_outdated = not ledger.takeover.touched.isdisjoint(newer)
     for name, unit in prepared.units.items():
-        may_have_left = name in recorded and (is_outdated or name not in record.ownership)
-        if not (may_have_left and unit.is_script):
+        may_have_been_removed = is_ownership_outdated or name not in record.ownership
+        if not (name in recorded and may_have_been_removed and unit.is_script):
             continue
         document = recorded[name]
         if "teardown" in document.spec or is_forward_only(document.spec):
             continue
-        if any(forks.rolls_back_removal(document, commit) for commit in commits):
+        if any(forks.rolls_back_removal(document, commit) for commit in newer_commits):
             yield name
 
 
 def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
     """Yield the former units that the source declares without having added them again, by their names in it."""
     # An old record must not replace that of another unit, a hold, or what a dead run did under this name.
-    taken = {name for name, document in ledger.recorded.items() if document.unit.uid or ledger.is_held(name)}
-    taken.update(ledger.takeover.pending, ledger.dropped)
+    taken_names = {name for name, document in ledger.recorded.items() if document.unit.uid or ledger.is_held(name)}
+    taken_names.update(ledger.takeover.pending, ledger.dropped)
     oldest_first = without_recorded(former_units(ledger.snapshot), ledger.recorded)
     # If several former units had one name, the newest gets it.
     for former in reversed(oldest_first):
-        name = _name_in_source(prepared, former, taken)
+        name = _name_in_source(prepared, former, taken_names)
         if name is None:
             continue
         # A unit that was added again on purpose is a new one, and runs.
         if forks.adds_again(former):
             continue
-        taken.add(name)
+        taken_names.add(name)
         yield name, former
 
 
-def _name_in_source(prepared: PreparedEnvironment, former: FormerUnit, taken: Collection[str]) -> str | None:
+def _name_in_source(prepared: PreparedEnvironment, former: FormerUnit, taken_names: Collection[str]) -> str | None:
     """Return the name under which the source declares a former unit. A unit of another kind is a different one."""
     kind = (former.unit.api_version, former.unit.kind)
     for name in former.names:
-        if prepared.kinds.get(name) == kind and name not in taken:
+        if prepared.kinds.get(name) == kind and name not in taken_names:
             return name
     return None
 
@@ -166,12 +170,13 @@ def _resolve_moved(
     """Skip a moved unit. Its record stays where it is, so that this environment can never tear it down."""
     found = foreign.moved(former)
     if found is None:
-        return _unrecorded(environment, name, f"it was moved to {former.moved_to}, which no longer records it")
+        why = f"it was moved to {former.moved_to}, which no longer records it"
+        return _blocked_without_record(environment, name, why)
     address, producer = found
     moved = f"it was moved to {address.environment}"
     # Skipping the unit would silently drop a hotfix's change to it. An unknown history does not count as a change.
-    is_changed = forks.is_older(name, former.removed_at) is False
-    if is_changed:
+    has_own_version = forks.is_older(name, former.removed_at) is False
+    if has_own_version:
         fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"
         return _blocked(environment, name, f"{moved}, and the source commit changes it", fix)
     if isinstance(producer, Unavailable):
@@ -183,7 +188,7 @@ def _resolve_moved(
     return Resolution(decision, producer.receipt.execution_key, warnings=(warning,), moved=producer)
 
 
-def _unrecorded(environment: str, name: str, why: str) -> Resolution:
+def _blocked_without_record(environment: str, name: str, why: str) -> Resolution:
     """Block a unit that has run before, but whose record was not found."""
     run = command("reconcile", environment, unit=name, reapply=True, reason=REASON)
     fix = Sentence(f"deploy a commit that does not declare {name}; or, to run it as a new unit, run ", run)

@@ -150,7 +150,8 @@ def recorded_producer_receipt(
         return _without_receipt(address)
     if desired.lifecycle is not LifecycleState.HELD:
         # A consumer must not start to use resources that are about to be destroyed.
-        if is_permitted(desired):
+        is_teardown_requested_or_started = is_permitted(desired)
+        if is_teardown_requested_or_started:
             return Unavailable(f"{address} is being deleted")
         # A later execution may have changed the resources that the receipt describes.
         condition = without_teardown_condition(observed).condition
@@ -170,8 +171,8 @@ def recorded_producer_receipt(
         environment=address.environment,
         observed_commit=observed_commit,
     )
-    document = document_for(attestations, receipt_subject(observed))
-    return ProducerReceipt(receipt, provenance, artifact, document, declared_names(desired.spec))
+    receipt_attestations = document_for(attestations, receipt_subject(observed))
+    return ProducerReceipt(receipt, provenance, artifact, receipt_attestations, declared=declared_names(desired.spec))
 
 
 def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:
@@ -209,56 +210,56 @@ class ForeignProducers(Struct, dict=True):
             return Unavailable(outcome.failure)
         if environment not in self.environments:
             return self._undeclared(address)
-        names = self._names(environment)
-        if isinstance(names, RecordedNames):
-            return self._find_in(environment, names, address, outcome)
+        recorded = self._recorded_state(environment)
+        if isinstance(recorded, RecordedNames):
+            return self._find_in(environment, recorded, address, outcome)
         obstacle = outcome.obstacle(address.unit)
         if obstacle:
             return Unavailable(obstacle, is_selected=True)
-        return _unreadable(environment, names)
+        return _unreadable(environment, recorded)
 
     def _find_in(
-        self, environment: str, names: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
+        self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
-        recorded = names.find(address.unit, self._source)
-        stored = recorded or self._name_in_rename(names, address.unit)
-        document = names.state.desired.get(stored)
+        matched = recorded.find(address.unit, self._source)
+        stored = matched or self._name_in_rename(recorded, address.unit)
+        document = recorded.state.desired.get(stored)
         if document is None:
-            moved = self._follow_move(names, address.unit)
+            moved = self._follow_move(recorded, address.unit)
             if moved is not None:
                 return moved
-        obstacle = outcome.obstacle(recorded or address.unit) or outcome.obstacle(stored)
+        obstacle = outcome.obstacle(matched or address.unit) or outcome.obstacle(stored)
         if obstacle is not None:
             # A removed unit waits for its teardown, which says nothing about its receipt.
             awaits_teardown = document is not None and self._has_left(document)
             if not awaits_teardown:
                 return Unavailable(obstacle, is_selected=True)
         # Otherwise the consumer would be told to wait for a receipt that never comes.
-        if document is None and self._was_removed(names, address.unit):
+        if document is None and self._was_removed(recorded, address.unit):
             return _removed(address, environment)
-        return self._receipt(names, address, stored)
+        return self._receipt(recorded, address, stored)
 
     def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
         """Find a moved unit by its uid, because it may have been renamed or moved again."""
         destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
         for environment in destination_first:
-            names = self._names(environment)
-            if isinstance(names, NylError):
+            recorded = self._recorded_state(environment)
+            if isinstance(recorded, NylError):
                 # An unreadable destination does not show that the unit is gone.
                 if environment == former.moved_to:
-                    return UnitAddress(former.unit.name, environment), _unreadable(environment, names)
+                    return UnitAddress(former.unit.name, environment), _unreadable(environment, recorded)
                 continue
-            stored = names.name_of(former.unit.uid)
+            stored = recorded.name_of(former.unit.uid)
             if stored:
                 address = UnitAddress(stored, environment)
-                return address, self._receipt(names, address, stored)
+                return address, self._receipt(recorded, address, stored)
         return None
 
-    def _follow_move(self, names: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
+    def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
         """Read a producer that the consumer's source places in the environment that it has since left."""
         refs = SourceRemote(self.states.workspace).refs
-        for former in reversed(former_units(names.state)):
+        for former in reversed(former_units(recorded.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
             # A source that contains the move does not mean the moved unit by its old address.
@@ -289,7 +290,7 @@ class ForeignProducers(Struct, dict=True):
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
-    def _later_environments(self) -> list[str]:
+    def _environments_not_in_source(self) -> list[str]:
         """The environments that the consumer's source lacks. It may know one of them by a former name."""
         known = self.states.workspace.partial_project_at(self._source.commit).declared
         return sorted(self.environments.keys() - known.keys())
@@ -298,12 +299,12 @@ class ForeignProducers(Struct, dict=True):
         """Return the current name of a producer's environment. If several have had that name, it means the oldest."""
         name = address.environment or ""
         renamed = []
-        for other in self._later_environments:
+        for other in self._environments_not_in_source:
             if other == name:
                 continue
-            names = self._names(other)
-            if isinstance(names, RecordedNames) and name in names.environment_names:
-                renamed.append(names.state)
+            recorded = self._recorded_state(other)
+            if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
+                renamed.append(recorded.state)
         if not renamed:
             return name
         oldest = min(renamed, key=lambda state: state.record.initialized_at)
@@ -313,8 +314,8 @@ class ForeignProducers(Struct, dict=True):
         """Explain an environment that no declaration and no readable state names."""
         name = address.environment or ""
         fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
-        for other in self._later_environments:
-            error = self._names(other)
+        for other in self._environments_not_in_source:
+            error = self._recorded_state(other)
             if not isinstance(error, NylError):
                 continue
             # The unreadable state may be that of the renamed environment, so the producer may well exist.
@@ -324,12 +325,12 @@ class ForeignProducers(Struct, dict=True):
             fix = Clauses(fix, Sentence(f"if {name} was renamed to {other}, run ", move, " instead"))
         return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
 
-    def _receipt(self, names: RecordedNames, address: UnitAddress, stored: str) -> ProducerReceipt | Unavailable:
+    def _receipt(self, recorded: RecordedNames, address: UnitAddress, stored: str) -> ProducerReceipt | Unavailable:
         """Read the record with the name `stored`. If it is unreadable and waiting does not help, add the fix."""
-        state = names.state
+        state = recorded.state
         document = state.desired.get(stored)
         if document is not None and document.lifecycle is LifecycleState.DELETING:
-            declared = names.declared_at(self._source.commit).get(address.unit)
+            declared = recorded.declared_at(self._source.commit).get(address.unit)
             # The unit changed its kind. The consumer wants the successor's outputs, not those of this record.
             if declared is not None and not _has_kind(declared, document):
                 return Unavailable(f"{address} is being deleted")
@@ -348,30 +349,31 @@ class ForeignProducers(Struct, dict=True):
         if document is None:
             return producer
         has_left = self._has_left(document)
-        if has_left or is_permitted(document):
-            fix = _recovery(address, document, has_left=has_left)
+        is_teardown_requested_or_started = is_permitted(document)
+        if has_left or is_teardown_requested_or_started:
+            fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
 
     def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
         """Explain a value that a receipt lacks, unless a pending change of the producer may provide it."""
         environment = self._environment_of(UnitAddress(producer.provenance.unit, producer.provenance.environment))
-        names = self._names(environment)
-        current = self._current(environment)
-        assert isinstance(names, RecordedNames)
-        document = next(each for each in names.state.desired.values() if each.unit.uid == producer.provenance.uid)
-        if current is None:
+        recorded = self._recorded_state(environment)
+        upcoming = self._upcoming(environment)
+        assert isinstance(recorded, RecordedNames)
+        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
+        if upcoming is None:
             return None
-        keeps_its_receipt = self._has_left(document) or names.is_unchanged(document, current.source.commit)
+        keeps_its_receipt = self._has_left(document) or recorded.is_unchanged(document, upcoming.source.commit)
         if not keeps_its_receipt:
             return None
         restore = f"let {environment}/{document.unit.name} provide it again and run "
         fix = Sentence("deploy a commit that does not read it, or ", restore, command("reconcile", environment))
         return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
 
-    def _name_in_rename(self, names: RecordedNames, unit: str) -> str:
+    def _name_in_rename(self, recorded: RecordedNames, unit: str) -> str:
         """Return a producer's stored name if only its declaration links it with the name that the consumer uses."""
-        state = names.state
+        state = recorded.state
         if not state.desired:
             return unit
         declared = self._declared(state.environment)
@@ -406,43 +408,43 @@ class ForeignProducers(Struct, dict=True):
         """Return whether a unit has left the ownership set, and its next reconcile will not restore it."""
         if document.lifecycle not in (LifecycleState.DELETING, LifecycleState.RETAINED):
             return False
-        current = self._current(document.unit.environment)
-        if current is None:
+        upcoming = self._upcoming(document.unit.environment)
+        if upcoming is None:
             return False
-        names = {document.unit.name, *former_names(document)}
-        for unit in current.rendering.units.values():
-            if _has_kind(unit, document) and names.intersection((unit.name, *unit.former_names)):
+        all_names = {document.unit.name, *former_names(document)}
+        for unit in upcoming.rendering.units.values():
+            if _has_kind(unit, document) and all_names.intersection((unit.name, *unit.former_names)):
                 return False
         return True
 
-    def _was_removed(self, names: RecordedNames, unit: str) -> bool:
+    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
         """Return whether an environment's source has removed an unrecorded unit, rather than not added it yet."""
-        if names.state.environment_record is None:
+        if recorded.state.environment_record is None:
             return False
-        current = self._current(names.state.environment)
-        if current is None:
+        upcoming = self._upcoming(recorded.state.environment)
+        if upcoming is None:
             return False
-        if any(unit in (each.name, *each.former_names) for each in current.rendering.units.values()):
+        if any(unit in (each.name, *each.former_names) for each in upcoming.rendering.units.values()):
             return False
         # Only the consumer's source declares the unit. If their merge base did too, the producer's side removed it.
         with suppress(NylError):
             refs = SourceRemote(self.states.workspace).refs
-            base = fetch_merge_base(refs, self._source.tip, current.source.commit)
-            return base is not None and unit in names.declared_at(base)
+            base = fetch_merge_base(refs, self._source.tip, upcoming.source.commit)
+            return base is not None and unit in recorded.declared_at(base)
         return False
 
     def _declared(self, environment: str) -> Mapping[str, RenderedUnit]:
-        current = self._current(environment)
-        return current.rendering.units if current else {}
+        upcoming = self._upcoming(environment)
+        return upcoming.rendering.units if upcoming else {}
 
-    def _current(self, environment: str) -> RenderedEnvironment | None:
+    def _upcoming(self, environment: str) -> RenderedEnvironment | None:
         """Return an environment as its next reconcile would render it, or None if that fails."""
         if environment not in self._rendered:
             invocation = open_invocation(self.states.workspace, Selection((environment,)), SourceChoice())
             self._rendered[environment] = invocation.rendered.get(environment)
         return self._rendered[environment]
 
-    def _names(self, environment: str) -> RecordedNames | NylError:
+    def _recorded_state(self, environment: str) -> RecordedNames | NylError:
         """Return an environment's state with the names of its units, or the error from reading it."""
         if environment not in self._read:
             try:
@@ -474,10 +476,11 @@ def _removed(address: UnitAddress, environment: str) -> Unavailable:
     return Unavailable(f"{address} no longer exists", fix=fix, is_lasting=True)
 
 
-def _recovery(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
+def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
     """Return the fix for a producer that is torn down, or that was removed before its last execution succeeded."""
     unit = document.unit
-    if is_permitted(document) and not is_in_progress(document):
+    is_teardown_only_requested = is_permitted(document) and not is_in_progress(document)
+    if is_teardown_only_requested:
         return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
     if has_left:
         return _redeclaration(address, UnitAddress(unit.name, unit.environment))

@@ -172,7 +172,7 @@ class KeyedInputs(Struct, frozen=True):
 class _Evaluation(Struct, frozen=True):
     """A unit's execution key and what it was computed from. It has no key if a fingerprint or render was skipped."""
 
-    policy: RecoveryPolicy
+    recovery: RecoveryPolicy
     key: str | None = None
     spec: Mapping[str, Any] | None = None
     inputs: InputRecord | None = None
@@ -302,8 +302,7 @@ class Resolver:
             decisions[unit.name] = resolution.decision
             for consumer in self._unblock_consumers(unit.name):
                 # A slow evaluation on this thread would delay the start of every other unit.
-                is_slow = hasattr(consumer.driver, "complete") or declared_inputs(consumer).fingerprint
-                if not is_slow:
+                if not _is_slow_to_evaluate(consumer):
                     pending.append(consumer)
                     continue
                 producers = self._producers(consumer)
@@ -390,15 +389,16 @@ class Resolver:
         producers = self._producers(unit)
         self.ledger.dependencies[name] = dependencies_of(unit, producers)
         self._awaited[name] = {need for need in unit.needs if isinstance(producers.get(UnitAddress(need)), Unavailable)}
-        missing = _why_unavailable(producers)
+        why_blocked = _why_unavailable(producers)
         promotion_error = self._promotions.missing_error(unit)
         if promotion_error is not None:
-            missing = Clauses(missing, Sentence("a promoted value is missing: ", promotion_error.diagnostic.fix))
+            missing_value = Sentence("a promoted value is missing: ", promotion_error.diagnostic.fix)
+            why_blocked = Clauses(why_blocked, missing_value)
 
         # A hold comes first, so that nothing runs a unit that an operator has frozen.
         if self.ledger.is_held(name):
-            self.ledger.settle(name, None)
-            return self._resolve_held(unit, producers, missing)
+            self.ledger.settle(name, key=None)
+            return self._resolve_held(unit, producers, why_blocked)
         conflict = self._incarnation_conflict(unit)
         if conflict is not None:
             return Resolution(blocked(Cause.FORMER_INCARNATION, conflict))
@@ -406,9 +406,9 @@ class Resolver:
         if name in self._source.former_units:
             return self._source.former_units[name]
         if name in self._source.exclusions:
-            return self._resolve_excluded(unit, producers, missing)
-        if missing:
-            return self._resolve_without_values(unit, producers, missing, promotion_error)
+            return self._resolve_excluded(unit, producers, why_blocked)
+        if why_blocked:
+            return self._resolve_without_values(unit, producers, why_blocked, promotion_error)
 
         resolution = self._compare_with_state(unit, producers)
         forward_only = self._resolve_forward_only(unit, resolution)
@@ -417,7 +417,7 @@ class Resolver:
         return self._permit(unit, resolution)
 
     def _resolve_without_values(
-        self, unit: CheckedUnit, producers: _Producers, missing: str, promotion_error: NylError | None
+        self, unit: CheckedUnit, producers: _Producers, why_blocked: str, promotion_error: NylError | None
     ) -> Resolution:
         """Block a unit that lacks a producer's receipt or a promoted value."""
         # A forward-only unit that will not run needs no values, so a producer that is gone must not block a rollback.
@@ -426,29 +426,29 @@ class Resolver:
             return skipped
         if promotion_error is not None:
             observed = self.ledger.observed_of(unit.name)
-            return Resolution(decide_blocked(missing, observed, Cause.PROMOTION), error=promotion_error)
-        return self._resolve_waiting(unit, producers, missing)
+            return Resolution(decide_blocked(why_blocked, observed, Cause.PROMOTION), error=promotion_error)
+        return self._resolve_waiting(unit, producers, why_blocked)
 
-    def _resolve_waiting(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
+    def _resolve_waiting(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
         """Block a unit until its producers are readable."""
-        # Of the producers with warnings, only those with an unmet attestation have no fix of their own.
-        awaits_attestations = all(producer.warnings and not producer.fix for producer in _unavailable(producers))
+        awaits_attestations = all(_has_unmet_attestation(producer) for producer in _unavailable(producers))
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
-        decision = decide_blocked(missing, self.ledger.observed_of(unit.name), cause)
+        decision = decide_blocked(why_blocked, self.ledger.observed_of(unit.name), cause)
         return Resolution(decision, producers=producers)
 
     def _skip_without_values(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
         """Skip a forward-only unit whose key is unknown. Return None if the unit is not skipped."""
         commit = self._forward_only_commit(unit)
-        if commit is None or not self._goes_back(unit.name, commit, None):
+        if commit is None or not self._goes_back(unit.name, commit, key=None):
             return None
         own = {address: producer for address, producer in producers.items() if address.environment is None}
         # It still waits for the units of its own environment, so that its consumers run after them.
         if _unavailable(own):
             waiting = self._resolve_waiting(unit, own, _why_unavailable(own))
             return replace(waiting, kept_commit=commit)
-        self.ledger.settle(unit.name, None)
-        return self._resolve_forward_only(unit, Resolution(Decision(DecisionStatus.BLOCKED), producers=own))
+        self.ledger.settle(unit.name, key=None)
+        without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=own)
+        return self._resolve_forward_only(unit, without_key)
 
     def _forward_only_commit(self, unit: CheckedUnit) -> str | None:
         """Return the commit before which a unit must not run. --reapply overrides `forwardOnly`."""
@@ -520,7 +520,7 @@ class Resolver:
             return False
         if drift_of(observed, self.ledger.snapshot) is not None:
             return False
-        if self._retest(unit, is_unattended=True) is not None:
+        if self._due_retest(unit, is_unattended=True) is not None:
             return False
         return not self._source.changes_record(unit, resolution)
 
@@ -531,10 +531,10 @@ class Resolver:
             return replace(resolution, decision=permit_unevaluated(resolution.decision, repair))
         candidate = self._candidate(unit, resolution.key, resolution.resolved_spec, resolution.decision)
         decision = permit(candidate, self._rules)
-        stopped = self.ledger.stopped.get(unit.name)
-        if stopped is not None:
+        refused_plan = self.ledger.stopped.get(unit.name)
+        if refused_plan is not None:
             # This run has already refused the unit's plan, so the unit must not become ready again.
-            review = ReviewDecision.of(stopped.stop)
+            review = ReviewDecision.of(refused_plan.stop)
         elif self._review and decision.status in _WANTS_TO_RUN:
             # A review can be slow, so only the units that have work get one.
             earlier = self._reviews.get((unit.name, candidate.key))
@@ -565,7 +565,8 @@ class Resolver:
 
     def _with_retest(self, unit: CheckedUnit, resolution: Resolution, candidate: Candidate) -> Resolution:
         """Add the test that a current unit has to repeat, and make the unit ready if this run executes it."""
-        retest = self._retest(unit, is_unattended=not resolution.decision.unsafe)
+        rerun_needs_approval = resolution.decision.unsafe
+        retest = self._due_retest(unit, is_unattended=not rerun_needs_approval)
         if retest is None:
             return resolution
         resolution = replace(resolution, retest=retest)
@@ -580,10 +581,11 @@ class Resolver:
         ready = replace(candidate, decision=Decision(DecisionStatus.READY, retest.reason), review=review)
         return replace(resolution, decision=permit(ready, self._rules))
 
-    def _retest(self, unit: CheckedUnit, *, is_unattended: bool) -> Retest | None:
+    def _due_retest(self, unit: CheckedUnit, *, is_unattended: bool) -> Retest | None:
         """Return the test that a unit has to repeat because a dependency ran after it, or None."""
         spec = unit.rendered.spec
-        if not declared_names(spec):
+        declared_attestations = declared_names(spec)
+        if not declared_attestations:
             return None
         # A check may report no result, and must not then be due again in the same run.
         if unit.name in self.ledger.rechecked:
@@ -595,7 +597,9 @@ class Resolver:
         checks_without_result = method is RetestMethod.RECHECK and dependency is None
         if checks_without_result and declared_names(spec, external=False):
             dependency = attestations.later_dependency(unit.name)
-        return Retest(method, dependency) if method and dependency else None
+        if method and dependency:
+            return Retest(method, dependency)
+        return None
 
     def _incarnation_conflict(self, unit: CheckedUnit) -> str | None:
         """Return why a former incarnation prevents the unit from starting, or None.
@@ -603,7 +607,8 @@ class Resolver:
         Both have one name, so the new unit would overwrite the record from which the old one is torn down.
         """
         recorded = self.ledger.desired_of(unit.name)
-        if unit.name in self.ledger.takeover.removed and unit.name in self.ledger.dropped:
+        was_torn_down_by_dead_run = unit.name in self.ledger.takeover.removed
+        if was_torn_down_by_dead_run and unit.name in self.ledger.dropped:
             return "a dead run tore it down; the next run creates it again"
         if recorded is None or recorded.unit.uid is None:
             return None
@@ -613,20 +618,20 @@ class Resolver:
             return "the former unit of this name is being deleted"
         return None
 
-    def _resolve_held(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
+    def _resolve_held(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
         """Resolve a held unit. It is compared with the state only to report a pending change."""
-        if missing:
-            return Resolution(Decision(DecisionStatus.HELD, missing))
+        if why_blocked:
+            return Resolution(Decision(DecisionStatus.HELD, why_blocked))
         unheld = self._compare_with_state(unit, producers)
         would_run = unheld.status is DecisionStatus.READY and unheld.key is not None
         reason = "a change is pending" if would_run else ""
         return replace(unheld, decision=Decision(DecisionStatus.HELD, reason), error=None)
 
-    def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, missing: str) -> Resolution:
+    def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
         """Hold a unit that its own files exclude, unless it has no work. Its consumers read its last receipt."""
         stop = Stop(Cause.HELD, excluded_by=self._source.exclusions[unit.name])
-        if missing:
-            return Resolution(Decision(DecisionStatus.HELD, missing, stop=stop))
+        if why_blocked:
+            return Resolution(Decision(DecisionStatus.HELD, why_blocked, stop=stop))
         included = self._compare_with_state(unit, producers)
         # A current receipt does not rule out work, such as a drift repair.
         if included.status is DecisionStatus.CURRENT:
@@ -644,11 +649,11 @@ class Resolver:
         self.ledger.settle(unit.name, evaluation.key)
         observed = self.ledger.observed_of(unit.name)
         if evaluation.key is None:
-            return Resolution(decide_unevaluated(observed, evaluation.policy))
+            return Resolution(decide_unevaluated(observed, evaluation.recovery))
         if self._is_reverted(unit.name, evaluation.key):
             self.ledger.clear_condition(unit.name)
             observed = self.ledger.observed_of(unit.name)
-        decision = self._decide(unit, evaluation.key, evaluation.inputs, evaluation.policy)
+        decision = self._decide(unit, evaluation.key, evaluation.inputs, evaluation.recovery)
         if decision.status is DecisionStatus.READY:
             # A unit must not start if its record cannot be stored.
             error = _size_error(unit, evaluation.spec)
@@ -670,7 +675,7 @@ class Resolver:
         is_reverted = is_reverted_failure(key, self.ledger.observed_of(name), attempted=self.ledger.has_attempt(name))
         return is_reverted and not self.ledger.is_held(name)
 
-    def _decide(self, unit: CheckedUnit, key: str, inputs: InputRecord | None, policy: RecoveryPolicy) -> Decision:
+    def _decide(self, unit: CheckedUnit, key: str, inputs: InputRecord | None, recovery: RecoveryPolicy) -> Decision:
         """Compare an execution key with the unit's record, without changing the ledger."""
         observed = self.ledger.observed_of(unit.name)
         if observed and observed.condition and self._is_reverted(unit.name, key):
@@ -679,7 +684,7 @@ class Resolver:
             key,
             unit.driver.behavior_version,
             observed,
-            policy,
+            recovery,
             self.ledger.inspected.get(unit.name),
             attempted=self.ledger.has_attempt(unit.name),
             retries=self._rules.retries,
@@ -706,20 +711,20 @@ class Resolver:
                 provenance[reference.pointer] = producer.provenance
             resolved = substitute(unit.rendered.spec, values) if values else unit.rendered.spec
             completion = self._complete(unit, resolved)
-            policy = recovery_policy(unit, resolved)
+            recovery = recovery_policy(unit, resolved)
             inputs = None if completion is None else self._inputs(unit, completion.spec)
         except NylError as error:
             return error
         if completion is None or inputs is None:
-            return _Evaluation(policy)
+            return _Evaluation(recovery)
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
 
         # A dependency with `rerun: true` enters the key, so that its change runs this unit again.
         spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
         receipts = {address: each.receipt for address, each in producers.items() if isinstance(each, ProducerReceipt)}
-        keyed = self.keyed(unit, spec, inputs, receipts)
-        return _Evaluation(policy, keyed.key, keyed.spec, keyed.inputs, provenance, completion.readiness, values)
+        result = self.keyed(unit, spec, inputs, receipts)
+        return _Evaluation(recovery, result.key, result.spec, result.inputs, provenance, completion.readiness, values)
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
         """Return the receipt of each of a unit's producers, or why the unit cannot read it."""
@@ -733,11 +738,11 @@ class Resolver:
         for address in unit.rendered.inferred:
             producer = found[address]
             # The unit's tool reads the resource itself, so it needs no receipt. It runs again after the next one.
-            if isinstance(producer, Unavailable) and not self._deploys(address, producer):
+            if isinstance(producer, Unavailable) and not self._will_deploy(address, producer):
                 del found[address]
         return found
 
-    def _deploys(self, address: UnitAddress, producer: Unavailable) -> bool:
+    def _will_deploy(self, address: UnitAddress, producer: Unavailable) -> bool:
         """Return whether this command is meant to make a producer current."""
         selected = self._rules.selected
         if address.environment is not None:
@@ -778,6 +783,11 @@ class Resolver:
         return producer.with_retest_facts(self._units[name])
 
 
+def _is_slow_to_evaluate(unit: CheckedUnit) -> bool:
+    completes_spec = hasattr(unit.driver, "complete")
+    return completes_spec or bool(declared_inputs(unit).fingerprint)
+
+
 def _unreadable(name: str, decision: Decision) -> Unavailable:
     """Explain why the consumers of a unit in their own environment cannot read it."""
     repeats_execution = decision.drifted or decision.repaired or decision.forced
@@ -792,6 +802,11 @@ def _unreadable(name: str, decision: Decision) -> Unavailable:
 
 def _unavailable(producers: _Producers) -> list[Unavailable]:
     return [producer for producer in producers.values() if isinstance(producer, Unavailable)]
+
+
+def _has_unmet_attestation(producer: Unavailable) -> bool:
+    # Of the producers with warnings, only those with an unmet attestation have no fix of their own.
+    return bool(producer.warnings) and not producer.fix
 
 
 def _why_unavailable(producers: _Producers) -> Clauses:
