@@ -1,19 +1,24 @@
 """Limit a run that is behind the tip of its branch to the work that the tip still wants.
 
 For example, one commit removes the unit `cache` and the next one restores it. If the first commit's job starts late,
-it must not tear `cache` down. `check_tip` raises NYL-SOURCE-SUPERSEDED before any unit starts, in one of two places:
+it must not tear `cache` down. Start at `check_tip`, which finds the tip. Three methods of `NewerTip` then raise
+NYL-SOURCE-SUPERSEDED before any unit starts:
 
-* `NewerTip._check_work_is_wanted` stops the job if the tip undoes its work.
-* `NewerTip._check_for_reverts` stops it if any later commit did. Otherwise a change that was reverted and then
-  attempted in another way would be deployed in its first, rejected form.
+1. `_check_work_is_wanted` stops the job if the tip undoes its work.
+2. `_check_for_reverts` stops it if any later commit did. Otherwise a change that was reverted and then attempted in
+   another way would be deployed in its first, rejected form.
+3. `_check_approvals` stops it if the tip adds or tightens the `approval` of a unit that it may run.
 
-Both gather facts, and `undone_work` in `engine/rules/ancestry.py` decides. The job also stops if the tip adds or
-tightens the `approval` of a unit that it may run.
+The first two describe each unit as an `Execution`, from which `undone_work` in `engine/rules/ancestry.py` decides.
 
 A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, if the tip
 changes a unit or a producer that it reads, the unit's plan may not delete or replace resources. If the tip is invalid,
 no plan may, and no teardown starts. `reviews.py` applies these limits to the deletions and replacements that a plan
 lists. A script lists none, so it runs even if it has a plan step.
+
+Commits are compared by a unit's *own inputs*: those that its producers do not supply. Here, a unit's *version* is its
+spec and files at one commit. Some units also have a *fingerprint*, a hash of further inputs that requires running the
+command in `spec.fingerprint` or rendering manifests. It may depend on any file.
 """
 
 from collections.abc import Callable, Mapping
@@ -67,7 +72,8 @@ def check_tip(
 ) -> "NewerTip | None":
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
-    `only` lists the units that the run may execute. A run that is limited to some units deletes none.
+    `only` lists the units that the run may execute. If it lists any, the run deletes none. If it is empty, the run
+    only deletes.
     """
     ledger = resolver.ledger
     executions = _pending_executions(resolver, only)
@@ -155,14 +161,14 @@ class NewerTip:
 
     @property
     def deletion_refusal(self) -> str:
-        """Why no unit may leave, or ""."""
+        """Why no whole unit may be torn down, retained or released, or ""."""
         if self._error is None:
             return ""
         # An invalid tip does not show whether it still wants the unit.
         return self._waits("is invalid")
 
     def destruction_refusal(self, unit: str) -> str:
-        """Return why a unit must not delete or replace resources, or ""."""
+        """Return why the plan of a declared unit must not delete or replace resources, or ""."""
         if self._error is not None:
             return self.deletion_refusal
         # The tip may keep a resource that this commit would delete or replace, and its data would be lost.
@@ -242,7 +248,11 @@ class NewerTip:
         return TipUnits(kinds, former_names - _former_names(self._own.prepared))
 
     def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
-        """Compare a unit's receipt with the source commit and a later one. `later` is None if it cannot be prepared."""
+        """Compare a unit's receipt with the source commit and a later one. `later` is None if it cannot be prepared.
+
+        "Unchanged" means that a commit has the receipt's own inputs, and `unchanged_at_tip` refers to the later commit.
+        The result counts as a revert if only that commit is unchanged, or if `reverted` lists a file or field.
+        """
         return Execution(
             self._own.prepared.kinds[name],
             reverted=self._restored_to_deployed(name, later),
@@ -284,12 +294,13 @@ class NewerTip:
     ) -> Execution | None:
         """Compare a changed unit with its version at a later commit. Return None if that cannot be a revert.
 
-        `undeployed_of` returns a unit's undeployed commits, which may need a fetch. `between` lists the commits after
-        the source commit and before `commit`.
+        `undeployed_of` returns a unit's undeployed commits before the source commit, which may need a fetch. `between`
+        lists the commits after the source commit and before `commit`.
         """
         kind = self._own.prepared.kinds[name]
         if later_kind != kind:
             if self._reverts_addition(commit, name):
+                # `undone_work` reports that the unit is no longer declared, whatever the flags.
                 return Execution(kind, unchanged_at_source=False, unchanged_at_tip=False)
             return None
         source = self._versions.version(name, self._source)
@@ -298,16 +309,20 @@ class NewerTip:
         has_other_digest = digest not in (None, self._digest_at(self._source, name))
         if later == source and not has_other_digest:
             return None
-        # A fingerprint does not name its files, so a revert shows as the return of an earlier digest.
+
+        # The unit differs at `commit`. Look for a revert in four ways.
+        # 1. An earlier digest returns. A fingerprint does not name its files, so this is how its revert shows.
         if has_other_digest and any(self._digest_at(each, name) == digest for each in undeployed_of(name)):
             return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
         earlier_versions = self._earlier_versions(name, undeployed_of(name))
-        # The receipt also covers a deployed version that is not among the earlier commits, such as a hotfix.
+        # 2. A file or field is as deployed. The receipt also covers a version from another branch, such as a hotfix.
         comparison = self._compare_with_receipt(name, self._valid_inputs_at(commit))
         if comparison.reverted:
             return comparison
+        # 3. A file or field is as in an undeployed commit.
         reverted = reverted_changes(earlier_versions, source, later)
         if not reverted:
+            # 4. Single lines are restored, while other edits to the same file or field remain.
             reverted = self._reverted_lines(name, undeployed_of(name), between, commit)
         return replace(comparison, reverted=reverted)
 
@@ -351,7 +366,11 @@ class NewerTip:
         return versions
 
     def _reverted_lines(self, name: str, undeployed: list[str], between: list[str], commit: str) -> tuple[str, ...]:
-        """Return the files and fields in which a commit undoes the lines of an undeployed commit."""
+        """Return the files and fields in which a commit undoes the lines of an undeployed commit.
+
+        An edit is a pair of versions. If A is deployed, B and the source commit C are not, and `commit` E follows D,
+        this compares the edit (D, E) with (A, B) and (B, C). Commits that do not show the unit's inputs are skipped.
+        """
         is_readable = partial(self._is_readable, name)
         version = partial(self._possible_inputs, name)
         previous = next(filter(is_readable, reversed(between)), self._source)
@@ -470,6 +489,7 @@ class NewerTip:
                 return None
             return project.render(project.environments[other]).units
 
+        # As in a run, the working tree supplies the source and state settings. The commit is only read, not deployed.
         declared = workspace.worktree.environments.get(environment, project.environments[environment])
         rendered = render_environment(workspace, declared, Source(commit, is_proposal=True), self._invocation.sources)
         prepared = prepare_environment(workspace, rendered, units_of)

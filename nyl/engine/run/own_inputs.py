@@ -1,6 +1,13 @@
 """Evaluate a unit's own inputs: everything in its execution key except the values that its producers supply.
 
-Own inputs can be compared before the producers have run, with a reviewed plan, another commit or a receipt.
+Suppose that `app` reads an output of `db`. The execution key of `app` is unknown until `db` has run, but its own inputs
+already show whether someone has edited it. Create an evaluator with `own_inputs`. Its `digest` compares a unit across
+commits, `review` compares it with a reviewed plan, and `is_deployed` with its receipt.
+
+Most units' own inputs are just their spec and files. Some also have a *fingerprint*, a hash of further inputs that may
+depend on the producers' values. It comes from the output of the command in `spec.fingerprint`, or from a driver that
+*completes* the spec, for example by rendering a chart. An evaluator computes either only if it has *slots*: reusable
+checkouts in which commands can run.
 """
 
 from collections.abc import Mapping
@@ -37,6 +44,7 @@ from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.units.driver import Driver
 
 _NO_RECORDED_KEY = ""
+"""Stands for the execution key of a `rerun: true` dependency that the unit's last execution did not record."""
 
 
 class OwnInputs(Struct, frozen=True):
@@ -45,11 +53,17 @@ class OwnInputs(Struct, frozen=True):
     prepared: PreparedEnvironment
     objects: ObjectReader
     inputs: KeyInputs
+    """Returns a unit's input record: its files, variable names and fingerprint. None if the command is skipped."""
     complete: CompletionOf
+    """Returns a spec as its driver completes it. None if there are no slots and the result is not cached."""
     promotions: Promotions = Promotions()
 
     def evaluate(self, unit: CheckedUnit, values: Mapping[str, Any]) -> tuple[Mapping[str, Any], InputRecord]:
-        """Return a unit's completed spec and its inputs. `values` is keyed by pointer. Raises NylError."""
+        """Return a unit's completed spec and its input record. Raises NylError.
+
+        `values` has the references' values by JSON pointer, such as `{"/values/host": "db.internal"}`. For a unit with
+        a fingerprint, use an evaluator that has slots.
+        """
         resolved_spec = substitute(unit.rendered.spec, {**values, **self.promotions.values(unit)})
         completion = self.complete(unit, resolved_spec)
         assert completion is not None
@@ -58,7 +72,7 @@ class OwnInputs(Struct, frozen=True):
         return completion.spec, replace(inputs, fingerprint=completion.fingerprint or inputs.fingerprint)
 
     def version(self, name: str) -> UnitVersion:
-        """Return a unit's spec and files."""
+        """Return a unit's declared spec and files, which together are called its version here."""
         unit = self.prepared.units[name]
         return unit_version(unit.driver, unit.rendered.spec, self.prepared.inputs[name].record)
 
@@ -75,8 +89,8 @@ class OwnInputs(Struct, frozen=True):
     def digest(self, unit: CheckedUnit, values: Mapping[str, Any] | None) -> str | None:
         """Hash a unit's own inputs, or return None if it cannot be evaluated with `values`.
 
-        A fingerprint also depends on reference values, so the plan and the run both evaluate it with the previewed
-        `values`. Without them, the whole source tree replaces the fingerprint.
+        A fingerprint also depends on the references' values, so a plan and its run both pass those that the plan
+        assumed. If `values` is None, no fingerprint is computed, and the ID of the commit's tree stands in for it.
         """
         if values is None:
             inputs = self._unevaluated_inputs(unit)
@@ -88,6 +102,7 @@ class OwnInputs(Struct, frozen=True):
                 _, inputs = self.evaluate(unit, values)
             except NylError:
                 return None
+        # `dependsOn` would only add the execution keys of producers, which are not own inputs.
         spec = {**self.promotions.spec(unit), "dependsOn": []}
         return execution_key(unit.driver, spec, inputs)
 
@@ -100,7 +115,10 @@ class OwnInputs(Struct, frozen=True):
         return replace(inputs, fingerprint=tree)
 
     def is_deployed(self, name: str, ledger: Ledger) -> bool:
-        """Return whether a unit would have its receipt's execution key if its producers had not changed."""
+        """Return whether a unit's own inputs are those of its receipt. False if they cannot be evaluated.
+
+        This computes the execution key with the values and keys that the producers had in the last execution.
+        """
         observed = ledger.observed_of(name)
         recorded = ledger.desired_of(name)
         unit = self.prepared.units.get(name)
@@ -120,13 +138,14 @@ class OwnInputs(Struct, frozen=True):
             return False
         spec = with_dependency_keys(spec, lambda address: recorded_keys.get(address, _NO_RECORDED_KEY))
         if unit.rendered.derived:
-            # The receipts of earlier releases have no keys for derived dependencies. See `as_last_executed`.
+            # nyl derives these dependencies from the unit's files, as for Terragrunt. The receipts of earlier releases
+            # have no keys for them, which is no change. See `as_last_executed` in `engine/rules/execution_key.py`.
             spec = without_reruns(spec, [_NO_RECORDED_KEY])
         key = key_for_receipt(unit.driver, spec, inputs, observed.receipt, executed)
         return key == observed.receipt.execution_key
 
     def deployed_version(self, name: str, ledger: Ledger) -> UnitVersion | None:
-        """Return the version of a unit's receipt, which is empty for a new unit, or None if it is unknown."""
+        """Return the spec and files of a unit's last success. They are empty for a new unit, and None if unknown."""
         observed = ledger.observed_of(name)
         recorded = ledger.desired_of(name)
         has_receipt = observed is not None and observed.receipt is not None
@@ -142,7 +161,10 @@ class OwnInputs(Struct, frozen=True):
     def review(
         self, plan: ReviewedPlan, unit: CheckedUnit, key: str, references: Mapping[str, Any] | None = None
     ) -> ReviewDecision:
-        """Compare a unit that is about to run with the reviewed plan."""
+        """Compare a unit that is about to run with the reviewed plan. Return a refusal, or the limit for its changes.
+
+        `key` is its present execution key, and `references` has its producers' present values by JSON pointer.
+        """
         return review_execution(
             plan.units.get(unit.name),
             unit.rendered.kind,
@@ -151,6 +173,7 @@ class OwnInputs(Struct, frozen=True):
             reports_digest=unit.reports_digest,
             spec_digest=canonical.digest(self.promotions.spec(unit)),
             references=references,
+            # A script's plan may differ each time, so its planned key is enough, unless its approval binds the plan.
             accepts_key=unit.is_script and not binds_plan(unit),
         )
 
@@ -168,9 +191,9 @@ def own_inputs(
     promotions: Promotions,
     fingerprints: dict[tuple[str, str], str] | None = None,
 ) -> OwnInputs:
-    """Return the evaluator of an environment's inputs. Without slots it runs no fingerprint and renders nothing.
+    """Return the evaluator of an environment's inputs. Without slots it runs no command and renders nothing.
 
-    Evaluators that get the same `fingerprints` dictionary share their results.
+    `fingerprints` caches the commands' results by unit name and digest of the resolved spec. Evaluators may share it.
     """
     completions_of = cached_completions if slots is None else completions
     complete = completions_of(prepared.name, prepared.rendered.source_project)

@@ -1,6 +1,13 @@
-"""Resolve units for `nyl status`, which runs no fingerprint and renders no publication.
+"""Find each unit's status for `nyl status`, without running the project's commands or rendering its manifests.
 
-If a unit's spec, references and files equal the recorded ones, its recorded fingerprint is assumed to be valid too.
+The execution key of some units includes a *fingerprint*, a hash of further inputs. It has one of two origins:
+
+* A command, such as `fingerprint: git describe --tags`. `_AssumedInputs` stands in for running it.
+* A `Completion`: the result of a driver that completes its spec, as KubernetesPublication does by rendering manifests.
+  `_RecordedUnits.complete` stands in for that.
+
+Without a key, such a unit would be reported as ready and its consumers as blocked. Both stand-ins therefore assume that
+the fingerprint in the unit's desired document is still valid, if its spec, references and files are as recorded.
 """
 
 from collections.abc import Iterator, Mapping
@@ -29,36 +36,45 @@ from nyl.units.completion import Completion
 def survey_recorded(
     invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> tuple[Survey, frozenset[str]]:
-    """Return the survey of an environment, and the units whose recorded fingerprint it assumed."""
+    """Return the status of every unit, and the names of those whose recorded fingerprint was assumed."""
+    # Without slots (checkouts), no command runs, and drivers complete specs only from their caches.
     start = start_survey(invocation, prepared, snapshot, slots=None, planning=False)
     documents = _latest_documents(snapshot, invocation.workspace.clock.now())
     recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.own.complete)
     inputs = _AssumedInputs(prepared.contents, prepared.inputs, fingerprints=None, recorded=recorded)
+    # `own` evaluates the units' inputs. Give it the two stand-ins.
     own = replace(start.own, inputs=inputs, complete=recorded.complete)
     survey = finish_survey(invocation, replace(start, own=own), preceding=None, only=None)
     return survey, frozenset(recorded.assumed)
 
 
 class _RecordedUnits(Struct):
-    """Finds the desired documents that stand in for fingerprints and for completions that are not cached."""
+    """Finds the desired documents whose fingerprints may be assumed."""
 
     invocation: Invocation
     prepared: PreparedEnvironment
     documents: Mapping[str, DesiredUnit]
     cached_completion: CompletionOf
+    """Returns a completion without rendering, or None if the driver has not cached it."""
     assumed: set[str] = set()
+    """The units for which `assume_unchanged` has returned a document."""
 
     def complete(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Completion | None:
+        """Return the cached completion, or else the recorded one. With None, the unit gets no execution key."""
         if completion := self.cached_completion(unit, resolved_spec):
             return completion
         document = self.assume_unchanged(unit, resolved_spec)
         if document is None:
             return None
+        # `dependsOn` was not compared, so take the declared one. `readiness` lists what a teardown would still require.
         completed = {**document.resolved_spec, "dependsOn": resolved_spec.get("dependsOn", [])}
         return Completion(completed, document.inputs.fingerprint, document.readiness)
 
     def assume_unchanged(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> DesiredUnit | None:
-        """Return a unit's latest document, if it has the same inputs as far as they are known."""
+        """If a unit's known inputs equal those of its latest document, add it to `assumed` and return the document.
+
+        `unit.rendered.spec` and `document.spec` contain references, which a resolved spec replaces with their values.
+        """
         document = self._document_of(unit)
         if document is None or document.unit.kind != unit.rendered.kind:
             return None
@@ -79,7 +95,7 @@ class _RecordedUnits(Struct):
         return None
 
     def _has_same_sources(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
-        """Compare the files of a kind that renders the project's resources, and so has no `files` of its own."""
+        """Compare the files that a KubernetesPublication renders. It has no `files`, so its driver lists them."""
         before = document.source_commit
         commit = self.prepared.source.commit
         if before == commit or not hasattr(unit.driver, "source_paths"):
@@ -91,6 +107,7 @@ class _RecordedUnits(Struct):
             return False
 
     def _sources(self, unit: CheckedUnit, commit: str) -> Iterator[tuple[str, str]]:
+        """Yield the path and Git object ID of each file that a unit renders."""
         assert hasattr(unit.driver, "source_paths")
         workspace = self.invocation.workspace
         listing = workspace.listing(commit)
@@ -100,6 +117,12 @@ class _RecordedUnits(Struct):
 
 
 class _AssumedInputs(KeyInputs, frozen=True, kw_only=True):
+    """Returns a unit's input record, with the recorded fingerprint in place of its command's result.
+
+    The base class returns None for a unit with such a command. This one does so only if the unit has no unchanged
+    document, and the unit then gets no execution key.
+    """
+
     recorded: _RecordedUnits
 
     def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
@@ -127,7 +150,7 @@ def _latest_documents(snapshot: StateSnapshot, now: Instant) -> dict[str, Desire
 
 
 def _declaration_key(unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord) -> str:
-    """Hash an unresolved spec and its inputs, without the fingerprint."""
+    """Hash an unresolved spec and its inputs, without the fingerprint and the producers' keys that `dependsOn` adds."""
     return execution_key(unit.driver, {**spec, "dependsOn": []}, replace(inputs, fingerprint=None))
 
 

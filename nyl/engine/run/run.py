@@ -1,6 +1,8 @@
 """The run of one environment, shared by `nyl reconcile` and `nyl teardown`. Start reading at `Run.report`.
 
-A run ends with a transition commit. If it stops early, its results stay on its run ref for the next run to import.
+A run ends in one of two ways. Normally, it writes a transition commit. If it is cancelled or cannot write, it *ends
+early*: its results stay on its run ref for the next run to import, and `EarlyEnd` explains that to the user. Either
+way, it returns the environment's *section* of the command's report.
 """
 
 import shlex
@@ -59,7 +61,7 @@ class RunConclusion(Protocol):
         """Return the transition to write, which is empty if the state is unchanged."""
 
     def section(self, landed: Landed, extra: tuple[Diagnostic, ...]) -> EnvironmentReport:
-        """Return the report, including the `extra` diagnostics."""
+        """Return the section, including the `extra` diagnostics. `landed` has the commits that were written."""
 
 
 class _Finished(Struct, frozen=True):
@@ -71,7 +73,10 @@ class _Finished(Struct, frozen=True):
 
 
 class Run(ABC):
-    """Owns the transaction, slots, logs and scheduler. Subclasses supply the agendas and the conclusion."""
+    """Holds the lease, runs units and records their results. A subclass decides which units run.
+
+    It does so in `_resolve`, and then yields *agendas*: sources of work from which the scheduler takes the ready units.
+    """
 
     def __init__(
         self,
@@ -84,6 +89,7 @@ class Run(ABC):
         self._workspace = invocation.workspace
         self._name = recorded.environment
         self._recorded = recorded
+        # Every run imports dead runs, and needs a run ref for its checkpoints.
         self._transaction = replace(transaction, imports=True, keeps_run_ref=True)
         self._fail_fast = request.fail_fast
         self._logs: UnitLogs | None = None
@@ -93,17 +99,23 @@ class Run(ABC):
         self._warnings: list[Diagnostic] = []
         self._continuation = _preview_continuation(self._workspace, self._name)
         self.ended_early: NylError | None = None
-        """The error that prevented the transition commit."""
+        """The error that prevented the transition commit, or None."""
 
     def report(self) -> EnvironmentReport:
-        """Run the environment. Raises NylError if the run fails before its first unit starts."""
+        """Run the units, record their results and return the section.
+
+        Steps 3 to 5 lead to a conclusion, which step 6 writes. If another writer has changed the state meanwhile,
+        `decide_and_write` repeats steps 3 to 6, keeping the results so far. After too many conflicts, the run gives up
+        and ends early. Raises NylError if the run fails before its first unit starts.
+        """
         # 1. Take the environment's lease.
         with (
             self._transaction.lease() as session,
             open_executor(self._invocation, self._recorded, self._logs) as executor,
         ):
-            self._invocation.load_policies()  # Reading the state has refreshed the default branch.
-            # 2. Resolve every unit against the current receipts.
+            # The default branch's policies can apply too, and reading the state has just refreshed that branch.
+            self._invocation.load_policies()
+            # 2. Resolve every unit: compare it with its receipt, and decide whether it runs.
             initial = session.snapshot
             facts = self._resolve(initial, executor)
             scheduler = self._scheduler(session, facts)
@@ -111,7 +123,7 @@ class Run(ABC):
 
             def run_units(snapshot: StateSnapshot) -> RunConclusion:
                 if snapshot is not initial:
-                    # Step 6 conflicted with another writer, whose change must not be overwritten.
+                    # The last attempt to write conflicted with another writer, whose change must not be overwritten.
                     self._rebase(snapshot)
                 # 3. Execute the ready units in parallel and checkpoint each result.
                 # 4. Resolve the consumers of each result, until no unit is ready.
@@ -142,7 +154,10 @@ class Run(ABC):
         return replace(section, units=tuple(_with_tool_results(row, executor) for row in section.units))
 
     def _report_if_unchanged(self, executor: UnitExecutor) -> EnvironmentReport | None:
-        """Conclude a resolved run that has no unit to start, and return its report unless it has to write."""
+        """Return the section of a resolved run that has no unit to start and nothing to write, or else None.
+
+        A subclass can call this instead of `report`, to avoid taking the lease.
+        """
         agendas = chain(self._executions(executor), self._teardowns())
         if next(agendas, None) is not None:
             return None
@@ -183,7 +198,10 @@ class Run(ABC):
     def _stop_at_approval(
         self, lifecycle: LifecycleWork, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
     ) -> None:
-        """With --fail-fast, record the unit whose missing approval kept others from starting."""
+        """With --fail-fast, record the unit whose missing approval kept others from starting.
+
+        Subclasses call this when they conclude.
+        """
         if not self._fail_fast:
             return
         unapproved = (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED))
@@ -270,10 +288,12 @@ class EarlyEnd(Struct, frozen=True):
     def diagnostics(self) -> tuple[Diagnostic, ...]:
         """The cause, the location of the results, and any results that could not be pushed."""
         causes = self.cause.diagnostics
+        # Results that are not on the run ref get their own error and fix, in place of the additions below.
         if self.unrecorded:
             return (*causes, *self._unrecorded.diagnostics)
         if self.outcome.ended:
             causes = tuple(map(self._with_run_ref, causes))
+        # The run is saved locally if its last push failed, and that push would have released the lease.
         if self.saved is not None and self.saved.files:
             fix = Sentence("the lease may still be held; to release it, ", self._import_fix)
             causes = tuple(replace(cause, fix=Sentence(cause.fix, "; ", fix)) for cause in causes)
@@ -365,10 +385,13 @@ def _release_lease(
 ) -> Released:
     """Release the lease, first recording any holds that arrived during the transition.
 
+    `nyl hold` cannot take the lease while this run has it, so it pushes the hold to a ref of this run instead.
+
     `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
     released = session.release(consumes)
-    # Releasing the lease deletes this run's refs, so a hold that was sent to the run would be lost with them.
+    # Releasing the lease deletes this run's refs, so a hold would be lost with them. The release therefore does not
+    # happen (`ended` is false) if a new hold has arrived.
     while not released.ended:
         described = replace(run, evaluated_at=clock.now())
         transition = _late_holds_transition(session.snapshot, released.late_holds, described, kinds)

@@ -1,6 +1,16 @@
-"""Resolve an environment against its state, for a run or for a survey.
+"""Resolve an environment: compare each unit with the recorded state, and decide whether it runs or leaves.
 
-A survey is the status of every unit, found without the lease and without writing, as for `nyl plan` or `nyl status`.
+Suppose that a commit edits `db`, whose output `app` reads, and removes `cache`. Resolving finds that `db` is ready,
+`app` is blocked and `cache` is leaving. A run calls `resolve_environment` for this, under its lease.
+
+A *survey* gets the same answer without the lease and without writing, as for `nyl plan` or `nyl status`.
+`survey_environment` makes one with `start_survey` and then `finish_survey`, which calls `resolve_environment` too.
+
+Three objects carry the work. The *ledger* is the state in memory, with the changes that a run would write. The
+*resolver* decides on the declared units, and the *lifecycle* on the leaving ones.
+
+Some execution keys include a *fingerprint*: the result of a unit's `fingerprint` command, or of rendering its
+manifests. It is computed only if the caller passes *slots*, the checkouts in which such commands run.
 """
 
 from collections.abc import Collection, Mapping
@@ -61,12 +71,15 @@ class Survey(Struct, frozen=True):
     snapshot: StateSnapshot
     ledger: Ledger
     resolutions: Mapping[str, Resolution]
+    """The status and execution key of each declared unit."""
     leaving: tuple[Leaving, ...]
+    """The units that leave the ownership set, each with its reason and effect."""
     deletions: Deletions
+    """The status of the units outside the ownership set, such as a teardown that waits."""
     warnings: tuple[Diagnostic, ...] = ()
     rotations: "Rotations | None" = None
     pausing: PauseChange = PauseChange()
-    """Set only for a plan."""
+    """How the planned run would change the environment's pause. Set only for a plan."""
     resolver: Resolver | None = None
     """The source of `resolutions`, which also decides on a plan's waiting units."""
 
@@ -83,7 +96,7 @@ class Survey(Struct, frozen=True):
 
     @property
     def promotions(self) -> Promotions:
-        """The records that the units were resolved with."""
+        """The promoted values that the units were resolved with."""
         return Promotions.of(self.prepared, self.snapshot.promotions)
 
     @property
@@ -104,7 +117,7 @@ class Survey(Struct, frozen=True):
         return self.rotations.plan_warnings(self.resolutions, self.ledger, reapplied, is_status=is_status)
 
     def errors(self, only: frozenset[str] | None) -> tuple[Diagnostic, ...]:
-        """Return the resolution errors, limited to `only` if given, and the scripts that a rollback skips."""
+        """Return the resolution errors, limited to `only` if given, and a warning per script that a rollback skips."""
         skipped = skipped_scripts(self.ledger, self.resolutions, is_run=False)
         return (*resolution_errors(self.prepared.name, self.resolutions, only), *skipped)
 
@@ -134,6 +147,7 @@ class SurveyStart(Struct, frozen=True):
 
     snapshot: StateSnapshot
     own: OwnInputs
+    """Evaluates the units' inputs, including their fingerprints."""
     slots: SlotPool | None
     planning: bool
     warnings: tuple[Diagnostic, ...]
@@ -162,26 +176,36 @@ def resolve_environment(
     own: OwnInputs | None = None,
     rotations: "Rotations | None" = None,
 ) -> Resolver:
-    """Import dead runs into a ledger, apply the ownership set to it, and resolve every unit.
+    """Resolve every declared unit, and prepare `lifecycle` to decide on the leaving ones. This changes `lifecycle`.
 
-    Fingerprints run in `slots`. Without slots they are skipped, and drivers complete specs only from their caches.
+    `preceding` has the outcomes of the environments that the command ran or planned earlier, whose failures block
+    consumers. `own` evaluates the units' inputs, and is created from `slots` if omitted. Without slots, fingerprint
+    commands are skipped, and rendered manifests come only from the cache.
     """
     workspace = invocation.workspace
     states = invocation.states
     units = prepared.units
+
+    # 1. Build the ledger from the state and the results of dead runs.
     rename_history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), rename_history)
+    # A hotfix or a rollback may not contain a unit's deployed commit. `forks` finds out what it asks for in that case.
     forks = Forks(workspace, prepared, store, ledger)
     foreign_producers = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
+    # Such a commit may also declare units that were since released or moved, and that must not run as new ones.
     former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
+
+    # 2. Check the leaving units, and mark them for deletion in the ledger.
     # A preview's branch is routinely rewritten, so its history is no evidence. The recorded policies apply.
     if lifecycle.deletes and not prepared.environment.is_preview:
         # A unit may be missing by accident, or its last declaration may have retained it.
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
-    # Tearing down a renamed or copied unit would destroy the resources of its successor.
+    # Tearing down a renamed or copied unit would destroy the resources of its successor, or "twin".
     record_twins(workspace, prepared, ledger, rename_history)
     lifecycle.settle(ledger)
+
+    # 3. Resolve the declared units. Creating the resolver does that.
     if own is None:
         own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
@@ -200,12 +224,16 @@ def resolve_environment(
         own.inputs,
         foreign_producers,
         ledger,
+        # In a preview, failed and uncertain units run again without `nyl recover`.
         replace(rules, retries=prepared.environment.is_preview),
         own.complete,
         promotions=own.promotions,
         source=source,
         rotated=rotations.redeployed_keys if rotations else None,
     )
+
+    # 4. Let the lifecycle find out what stops a teardown: a remaining unit that needs it, or a Terragrunt exclusion.
+    # Only a real run has a function that tears units down.
     needs = partial(_declared_needs, prepared, resolver, is_dry_run=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
     lifecycle.obey_exclusions(workspace, prepared.environment, partial(_excluding_commits, workspace, prepared, ledger))
@@ -224,7 +252,8 @@ def survey_environment(
 ) -> Survey:
     """Resolve an environment against `snapshot` or the current state, without the lease and without writing.
 
-    With `planning`, decide as `nyl reconcile --allow-teardown` would: check the source commit and repair drift.
+    With `planning`, decide as `nyl reconcile --allow-teardown` would: check the source commit and repair drift. A
+    plan also passes the units selected with --unit as `only`. `resolve_environment` describes `preceding`.
     """
     with ExitStack() as stack:
         slots = None
@@ -267,6 +296,7 @@ def finish_survey(
     facts = RunFacts.dry_run(prepared.name, prepared.source, start.snapshot.desired_commit)
     permissions = Permissions(allow_teardown=start.planning)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, prepared.kinds)
+    # `drift_repair` is the environment's setting. Without `repairs`, drift is only reported, whatever that setting.
     rules = RunRules(
         drift_repair=prepared.environment.drift_repair,
         reapplied=reapplied,
@@ -274,6 +304,7 @@ def finish_survey(
         local=invocation.workspace.is_local,
     )
     if start.planning:
+        # Like its run, a plan counts on repeating outdated tests: the selected units', or all if `only` is None.
         rules = replace(rules, planned=only, retested=only)
     rotations = read_rotations(invocation, prepared, start.snapshot)
     resolver = resolve_environment(
@@ -294,6 +325,7 @@ def finish_survey(
         pausing = pause_change(invocation.workspace, prepared, resolver, lifecycle, only)
     ledger = resolver.ledger
     recorded = recorded_before(ledger, lifecycle.settlement)
+    # Decide on each leaving unit without tearing it down. `lifecycle` keeps the decisions for the next line.
     lifecycle.agenda(ledger).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     effect = partial(deletions.effect_of, lifecycle.kinds)
@@ -320,7 +352,10 @@ def _limit_plan(
     lifecycle: LifecycleWork,
     only: frozenset[str] | None,
 ) -> list[Diagnostic]:
-    """Give a plan the limits that its run would have, and return the run's warnings. Raises NYL-SOURCE-SUPERSEDED."""
+    """Give a plan the limits that its run would have, and return the run's warnings. Raises NYL-SOURCE-SUPERSEDED.
+
+    Deletions may have to wait if the branch has a newer commit (its tip), or if nyl's state is a local copy.
+    """
     tip = check_tip(invocation, start.own, resolver, lifecycle, start.slots, only)
     environment = start.own.prepared.environment
     is_offline = invocation.workspace.is_local and invocation.states.store(environment).access.is_local
@@ -333,14 +368,14 @@ def _limit_plan(
 
 def _excluding_commits(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
     """Return the commits whose Terragrunt exclusions stop a teardown."""
-    # A rollback's commit predates the unit, so only the checkout shows that it has been frozen.
+    # A rollback's commit predates the unit, so only the checkout shows that it has been excluded.
     if ledger.rolled_back and workspace.head is not None:
         return [prepared.source.commit, workspace.head]
     return [prepared.source.commit]
 
 
 def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
-    """Return the setting that excludes each excluded unit."""
+    """Return the units that the source excludes from runs, as Terragrunt can, each with the responsible setting."""
     settings: dict[str, str] = {}
     for name, inputs in prepared.inputs.items():
         if inputs.exclusion is None or not inputs.exclusion.is_certain:
@@ -353,7 +388,7 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
 
 
 def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_dry_run: bool) -> Needs:
-    """Return the producers of the units that are deployed as declared. A plan assumes that executions succeed."""
+    """Return the producers of the units that are deployed as declared. A dry run assumes that executions succeed."""
     needs = {}
     for name, resolution in resolver.resolutions.items():
         # This run does not deploy the declaration, so the unit may still use its recorded producers.
