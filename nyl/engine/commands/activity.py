@@ -7,10 +7,12 @@ from typing import Any
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.engine.model.activity import Activity, Approvers, RecentRun
 from nyl.engine.prepare.invocation import Invocation
 from nyl.engine.prepare.states import ReadState
 from nyl.state.model.commit_message import OPERATION, RUNNER, SOURCE_COMMIT
+from nyl.state.model.documents import Hold
 from nyl.state.storage.access import StateAccess
 from nyl.state.storage.history import TransitionCommit, history
 
@@ -38,19 +40,23 @@ def read_activity(invocation: Invocation, revision: str | None) -> Activity:
         except NylError:
             unavailable.append(name)
     return Activity(
-        workspace.folder.name,
-        workspace.clock.now(),
-        tuple(sorted(runs, key=lambda run: run.at, reverse=True)),
-        {
-            (name, unit): document.hold
-            for name, (_, snapshot) in states.items()
-            for unit, document in snapshot.desired.items()
-            if document.hold
-        },
-        tuple(unavailable),
-        workspace.is_local,
-        revision,
+        project=workspace.folder.name,
+        at=workspace.clock.now(),
+        runs=tuple(sorted(runs, key=lambda run: run.at, reverse=True)),
+        holds=_holds(states),
+        unavailable=tuple(unavailable),
+        local=workspace.is_local,
+        revision=revision,
     )
+
+
+def _holds(states: Mapping[str, ReadState]) -> dict[tuple[str, str], Hold]:
+    return {
+        (environment, unit): document.hold
+        for environment, (_, snapshot) in states.items()
+        for unit, document in snapshot.desired.items()
+        if document.hold
+    }
 
 
 def _prefetch(accesses: Iterable[StateAccess]) -> None:
@@ -68,26 +74,34 @@ def _run(environment: str, entry: TransitionCommit) -> RecentRun:
     summary = entry.record.summary
     trailers = entry.record.trailers
     operation = trailers.get(OPERATION, "")
-    units = [_mapping(unit) for unit in entry.record.units.values()]
-    requests = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
+    units = {name: _mapping(unit) for name, unit in entry.record.units.items()}
+    failed_attestations = tuple(f"{name}/{failure}" for name, unit in units.items() for failure in _failures(unit))
+    return RecentRun(
+        environment=environment,
+        at=entry.at,
+        operation="rollback" if summary.get("rollback") is True else operation,
+        author=entry.author,
+        source=trailers.get(SOURCE_COMMIT) or str(summary.get("sourceCommit", "")),
+        runner=trailers.get(RUNNER, ""),
+        reason=_reason(operation, summary, units.values()),
+        results=_result_counts(summary, units.values()),
+        approvers=_approvers(summary),
+        waived=entry.record.waived,
+        failed_attestations=failed_attestations,
+    )
+
+
+def _reason(operation: str, summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> str:
+    places = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
     if operation in ("hold", "resume"):  # Elsewhere, a unit's reason can quote tool output.
-        requests += units
-    failures = {name: _failures(_mapping(unit)) for name, unit in entry.record.units.items()}
+        places += units
+    return next((str(place["reason"]) for place in places if place.get("reason")), "")
+
+
+def _result_counts(summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> Counter[str]:
     outcomes = [{"result": "failing"} if _hides_failure(unit) else unit for unit in units]
     outcomes.append(_mapping(summary.get("attestation")))
-    return RecentRun(
-        environment,
-        entry.at,
-        "rollback" if summary.get("rollback") is True else operation,
-        entry.author,
-        trailers.get(SOURCE_COMMIT) or str(summary.get("sourceCommit", "")),
-        trailers.get(RUNNER, ""),
-        next((str(request["reason"]) for request in requests if request.get("reason")), ""),
-        Counter(str(outcome[key]) for outcome in outcomes for key in ("result", "finding") if key in outcome),
-        _approvers(summary),
-        entry.record.waived,
-        tuple(f"{unit}/{name}" for unit, names in failures.items() for name in names),
-    )
+    return Counter(str(outcome[key]) for outcome in outcomes for key in ("result", "finding") if key in outcome)
 
 
 def _hides_failure(unit: Mapping[str, Any]) -> bool:
@@ -108,15 +122,16 @@ def _mapping(value: object) -> Mapping[str, Any]:
 
 def _approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
     # The person who requested an operation is listed like an approver, but without units.
-    units = defaultdict[tuple[tuple[str, ...], str, str], list[str]](list)
+    approved_units = defaultdict[Approvers, list[str]](list)
     if "identity" in (requested := _mapping(summary.get("requested"))):
-        units[_identify(requested)] = []
+        approved_units[_people(requested)] = []
     for unit, approval in _mapping(summary.get("approvals")).items():
-        units[_identify(_mapping(approval))].append(unit)
-    return tuple(Approvers(*people, tuple(names)) for people, names in units.items())
+        approved_units[_people(_mapping(approval))].append(unit)
+    return tuple(replace(people, units=tuple(units)) for people, units in approved_units.items())
 
 
-def _identify(record: Mapping[str, Any]) -> tuple[tuple[str, ...], str, str]:
+def _people(record: Mapping[str, Any]) -> Approvers:
     by = record.get("by") or []
     names = tuple(map(str, by if isinstance(by, list) else [by]))
-    return names, str(record.get("identity") or ""), str(record.get("url") or record.get("source") or "")
+    source = str(record.get("url") or record.get("source") or "")
+    return Approvers(by=names, identity=str(record.get("identity") or ""), source=source)

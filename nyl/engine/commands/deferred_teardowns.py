@@ -87,10 +87,8 @@ def _merge(first: EnvironmentReport, second: EnvironmentReport) -> EnvironmentRe
     """Combine both runs' sections. The second run's results replace those of the pending units."""
     settled = {row.unit for row in first.units} - _pending(first)
     units = {row.unit: row for row in second.units if row.unit not in settled}
-    diagnostics = (
-        *(diagnostic for diagnostic in first.diagnostics if diagnostic.unit not in units),
-        *(diagnostic for diagnostic in second.diagnostics if diagnostic.code is not Code.PLAN_UNITS_LEAVING),
-    )
+    first_diagnostics = [each for each in first.diagnostics if each.unit not in units]
+    second_diagnostics = [each for each in second.diagnostics if each.code is not Code.PLAN_UNITS_LEAVING]
     details = dict(first.details)
     for key, value in second.details.items():
         details[key] = {**details.get(key, {}), **value} if isinstance(value, Mapping) else value
@@ -103,7 +101,7 @@ def _merge(first: EnvironmentReport, second: EnvironmentReport) -> EnvironmentRe
         recovered=first.recovered + second.recovered,
         drift_repaired=first.drift_repaired,
         details=details,
-        diagnostics=tuple(dict.fromkeys(diagnostics)),
+        diagnostics=tuple(dict.fromkeys([*first_diagnostics, *second_diagnostics])),
         exit_hints=first.exit_hints + second.exit_hints,
         incident=first.incident,
     )

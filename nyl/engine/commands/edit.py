@@ -36,9 +36,9 @@ def create(workspace: Workspace, what: Editable, name: str, labels: Mapping[str,
     """Write a new environment or unit, or raise the errors that it would introduce."""
     edit = creation_edit(workspace.worktree, workspace.worktree_files, what, name, labels=labels, kind=kind)
     if not edit.unset:
-        return _apply_checked(workspace, edit, {})
+        return _apply_checked(workspace, edit, fixes={})
     # The environment's units may not render until the user has filled in the file.
-    _apply_checked(workspace, edit, {}, incomplete=name)
+    _apply_checked(workspace, edit, fixes={}, ignored_environment=name)
     return replace(edit, warnings=(_unset_warning(edit, name),))
 
 
@@ -58,11 +58,16 @@ def delete(workspace: Workspace, what: Editable, name: str) -> Edit:
     """Remove an environment or unit, or raise the errors that its removal would introduce."""
     project = workspace.worktree
     edit = deletion_edit(project, workspace.worktree_files, what, name)
-    paths = (*project.paths_to(name), *project.paths_from(name)) if what is Editable.ENVIRONMENT else ()
-    # The usual fix for a path's unknown environment suggests the other environments.
-    removals = " and ".join(f"PromotionPath {path.name}" for path in paths)
-    warning = _deployed_warning(workspace, project.environments[name]) if what is Editable.ENVIRONMENT else None
-    _apply_checked(workspace, edit, {Code.PROMOTION_INVALID: f"remove {removals} first"} if paths else {})
+    if what is not Editable.ENVIRONMENT:
+        return _apply_checked(workspace, edit, fixes={})
+    fixes: dict[Code, str] = {}
+    promotion_paths = (*project.paths_to(name), *project.paths_from(name))
+    if promotion_paths:
+        # The usual fix for a path's unknown environment suggests the other environments.
+        removals = " and ".join(f"PromotionPath {path.name}" for path in promotion_paths)
+        fixes[Code.PROMOTION_INVALID] = f"remove {removals} first"
+    warning = _deployed_warning(workspace, project.environments[name])
+    _apply_checked(workspace, edit, fixes)
     return replace(edit, warnings=(warning,)) if warning else edit
 
 
@@ -102,13 +107,13 @@ def update_source_locks(
 
     moves = stale_locks(locks, head_of)
     files = () if check_only else move_locks(workspace.root, moves)
-    details = {"locks": len(locks), "moved": [_moved(move) for move in moves], "files": list(files)}
-    diagnostics = tuple(_stale(move) for move in moves) if check_only else ()
+    details = {"locks": len(locks), "moved": [_describe_move(move) for move in moves], "files": list(files)}
+    diagnostics = tuple(_stale_lock_error(move) for move in moves) if check_only else ()
     return Report(ReportKind.OPERATION, diagnostics=diagnostics, operation=OPERATION, details=details)
 
 
-def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], incomplete: str = "") -> Edit:
-    """Write an edit, or raise the errors that it would introduce outside the `incomplete` environment.
+def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], ignored_environment: str = "") -> Edit:
+    """Write an edit, or raise the errors that it would introduce outside the ignored environment.
 
     `fixes` replaces their fixes, by code.
     """
@@ -119,7 +124,7 @@ def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], 
     introduced = [
         problem
         for problem in problems_of(edited, folder, driver_of)
-        if (problem.code, problem.message) not in before and problem.environment != incomplete
+        if (problem.code, problem.message) not in before and problem.environment != ignored_environment
     ]
     if introduced:
         raise NylErrors(
@@ -167,7 +172,7 @@ def _pinned_fields(
         yield PinnedField(source.pointer, source.revision, source.commit, url)
 
 
-def _moved(move: LockMove) -> dict[str, str | None]:
+def _describe_move(move: LockMove) -> dict[str, str | None]:
     lock = move.lock
     return {
         "place": str(lock.location),
@@ -179,7 +184,7 @@ def _moved(move: LockMove) -> dict[str, str | None]:
     }
 
 
-def _stale(move: LockMove) -> Diagnostic:
+def _stale_lock_error(move: LockMove) -> Diagnostic:
     lock = move.lock
     where = f" of {lock.repository}" if lock.repository else ""
     return Diagnostic(

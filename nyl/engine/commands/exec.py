@@ -75,9 +75,9 @@ class ToolOutcome(Struct, frozen=True):
 class _RepairResult(Struct, frozen=True):
     """The recorded repair and the tool's outcome."""
 
-    record: Report
-    command: tuple[str, ...]
-    ended: ToolOutcome
+    report: Report
+    arguments: tuple[str, ...]
+    outcome: ToolOutcome
     is_withdrawn: bool = False
 
 
@@ -85,41 +85,44 @@ class _RepairRecorder(Struct):
     """Records a repair, and withdraws it if the command changed nothing."""
 
     workspace: Workspace
-    prepared: DesiredUnit
-    command: tuple[str, ...]
+    document: DesiredUnit
+    arguments: tuple[str, ...]
     reason: str
     source_commit: str | None
-    recorded: Repair | None = None
-    replaced: Repair | None = None
+    repair: Repair | None = None
+    earlier_repair: Repair | None = None
 
     def record(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Record the repair, unless the unit changed after its checkout was prepared."""
-        name = self.prepared.unit.name
-        document = require_repairable(snapshot, name, lambda desired: _runs_natively(self.workspace, desired))
-        if not same_configuration(self.prepared, document):
+        name = self.document.unit.name
+        latest = require_repairable(snapshot, name, lambda desired: _supports_exec(self.workspace, desired))
+        if not same_configuration(self.document, latest):
             raise _changed_error(snapshot.environment, name)
-        repair = Repair(str(actor.identity), actor.at, self.command, self.reason)
-        self.recorded = repair
-        self.replaced = repair_of(snapshot.observed.get(name))
-        fields = {"result": "repaired", "command": list(self.command)}
-        fields |= {"sourceCommit": self.source_commit} if self.source_commit else {}
+        repair = Repair(str(actor.identity), actor.at, self.arguments, self.reason)
+        self.repair = repair
+        self.earlier_repair = repair_of(snapshot.observed.get(name))
+        entry: dict[str, object] = {"result": "repaired", "command": list(self.arguments)}
+        if self.source_commit:
+            entry["sourceCommit"] = self.source_commit
+        if self.reason:
+            entry["reason"] = self.reason
         return StateChange(
             DraftTransition(
-                observed={name: with_repair(document, snapshot.observed.get(name), repair)},
-                summary={"units": {name: fields | ({"reason": self.reason} if self.reason else {})}},
+                observed={name: with_repair(latest, snapshot.observed.get(name), repair)},
+                summary={"units": {name: entry}},
             ),
             count="1 repaired",
         )
 
     def withdraw(self, snapshot: StateSnapshot, _actor: Actor) -> StateChange:
         """Withdraw the repair, unless another command has replaced it since."""
-        name = self.prepared.unit.name
+        name = self.document.unit.name
         observed = snapshot.observed.get(name)
-        if observed is None or observed.repair != self.recorded:
+        if observed is None or observed.repair != self.repair:
             return StateChange()
         return StateChange(
             DraftTransition(
-                observed={name: without_repair(observed, self.replaced)},
+                observed={name: without_repair(observed, self.earlier_repair)},
                 summary={"units": {name: {"result": "unchanged"}}},
             ),
             count="1 unchanged",
@@ -136,38 +139,41 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     identity = commit_identity(workspace, operation.author)
     (unit,) = named_units(operation.environment, (request.unit,))
     store = state_of(workspace, operation.environment)
-    snapshot = imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
-    document = require_repairable(snapshot, unit, lambda desired: _runs_natively(workspace, desired))
+    take_lease = partial(take, workspace, store, operation, identity)
+    snapshot = imported_state(store, workspace.clock.now(), take_lease)
+    document = require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
     units = RecordedUnits(workspace, operation.environment, store.access.repository, request.source)
-    recorded = units.read((document,))[unit]
-    if isinstance(recorded, NylError):
-        raise recorded
+    recorded_unit = units.read((document,))[unit]
+    if isinstance(recorded_unit, NylError):
+        raise recorded_unit
     receipt = ledger_of(store, snapshot).facts_of(unit)
     warnings = check_recorded_secrets(workspace, snapshot, [unit])
 
-    def work(context: "UnitContext") -> _RepairResult:
-        command = tuple(context.masker.mask(argument) for argument in request.arguments)
+    def record_and_run(context: "UnitContext") -> _RepairResult:
+        masked_arguments = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
-        stored = stored_command(document.unit.kind, command)
-        recorder = _RepairRecorder(workspace, document, stored, reason, units.source_commit)
-        record = operate(workspace, operation, recorder.record)
+        stored_arguments = stored_command(document.unit.kind, masked_arguments)
+        recorder = _RepairRecorder(workspace, document, stored_arguments, reason, units.source_commit)
+        report = operate(workspace, operation, recorder.record)
         faults.point(f"after the record of a repair of {unit}")
         progress = partial(workspace.progress, operation.environment)
-        outcome = run_unit_tool(recorded, receipt, request.arguments, context, write, progress, compares_state=True)
-        if outcome.is_unchanged and (withdrawal := _withdraw(recorder, operation, context)):
-            return _RepairResult(withdrawal, command, outcome, is_withdrawn=True)
-        return _RepairResult(record, command, outcome)
+        outcome = run_unit_tool(
+            recorded_unit, receipt, request.arguments, context, write, progress, compares_state=True
+        )
+        if outcome.is_unchanged and (withdrawal_report := _withdraw(recorder, operation, context)):
+            return _RepairResult(withdrawal_report, masked_arguments, outcome, is_withdrawn=True)
+        return _RepairResult(report, masked_arguments, outcome)
 
     with open_executor(Invocation.unrendered(workspace, operation.author), units) as executor:
-        repair = executor.work(
-            recorded.unit,
-            recorded.place,
-            work,
+        result = executor.work(
+            recorded_unit.unit,
+            recorded_unit.place,
+            record_and_run,
             recorded=receipt,
             operation=UnitOperation.NATIVE,
             arguments=request.arguments,
         )
-    return _report(request, unit, repair, (*warnings, *executor.warnings))
+    return _report(request, unit, result, (*warnings, *executor.warnings))
 
 
 def run_unit_tool(
@@ -188,21 +194,21 @@ def run_unit_tool(
     document = recorded.document
     resolved = unit.resolved(document.unit.environment, document.resolved_spec)
     progress(f"preparing the command for {unit.name}")
-    command = native(unit.driver, resolved, context, receipt, arguments)
-    if isinstance(command, Failed):
-        return ToolOutcome(command.message, cancelled=context.cancellation.cancelled, is_unchanged=True)
-    program = PurePath(command.argv[0]).name
-    before = state_version(command) if compares_state else None
+    tool = native(unit.driver, resolved, context, receipt, arguments)
+    if isinstance(tool, Failed):
+        return ToolOutcome(problem=tool.message, cancelled=context.cancellation.cancelled, is_unchanged=True)
+    program = PurePath(tool.argv[0]).name
+    state_before = state_version(tool) if compares_state else None
     progress(f"running {program} for {unit.name}")
-    result = context.run_native(command, write)
+    result = context.run_native(tool, write)
     problem = interruption_reason(program, result, resolved.timeout)
     if result.start_error is not None:
-        return ToolOutcome(problem or "", result, result.cancelled, is_unchanged=True)
-    is_comparable = before is not None and problem is None and _has_saved_state(command, result)
-    is_unchanged = is_comparable and state_version(command) == before
+        return ToolOutcome(problem=problem or "", result=result, cancelled=result.cancelled, is_unchanged=True)
+    is_comparable = state_before is not None and problem is None and _has_saved_state(tool, result)
+    is_unchanged = is_comparable and state_version(tool) == state_before
     if problem is None and result.exit_code != 0:
         problem = f"{program} exited with code {result.exit_code}"
-    return ToolOutcome(problem or "", result, result.cancelled, is_unchanged)
+    return ToolOutcome(problem=problem or "", result=result, cancelled=result.cancelled, is_unchanged=is_unchanged)
 
 
 def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "UnitContext") -> Report | None:
@@ -210,17 +216,17 @@ def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "Un
     try:
         report = operate(recorder.workspace, operation, recorder.withdraw)
     except NylError as error:
-        context.warnings.append(_not_withdrawn_warning(operation.environment, recorder.prepared.unit.name, error))
+        context.warnings.append(_not_withdrawn_warning(operation.environment, recorder.document.unit.name, error))
         return None
     return report if report.environments[0].written else None
 
 
-def _has_saved_state(command: NativeCommand, result: ToolResult) -> bool:
+def _has_saved_state(tool: NativeCommand, result: ToolResult) -> bool:
     """Return whether the state has all of a tool's changes. A kept file, such as `errored.tfstate`, has others."""
-    return result.exit_code in _ORDINARY_EXIT_CODES and not any(file.exists() for file in command.keeps)
+    return result.exit_code in _ORDINARY_EXIT_CODES and not any(file.exists() for file in tool.keeps)
 
 
-def _runs_natively(workspace: Workspace, document: DesiredUnit) -> bool:
+def _supports_exec(workspace: Workspace, document: DesiredUnit) -> bool:
     from nyl.units.execution import runs_natively
 
     driver = workspace.kinds.driver(document.unit.api_version, document.unit.kind)
@@ -228,24 +234,24 @@ def _runs_natively(workspace: Workspace, document: DesiredUnit) -> bool:
 
 
 def _report(
-    request: ExecRequest, unit: str, repair: _RepairResult | Failed, warnings: tuple[Diagnostic, ...]
+    request: ExecRequest, unit: str, result: _RepairResult | Failed, warnings: tuple[Diagnostic, ...]
 ) -> Report:
     environment = request.operation.environment
-    if isinstance(repair, Failed):
-        problem = _start_error(environment, unit, repair)
+    if isinstance(result, Failed):
+        problem = _start_error(environment, unit, result)
         section = EnvironmentReport(environment, diagnostics=(*warnings, problem))
         return Report(ReportKind.OPERATION, (section,), operation=OPERATION)
-    (recorded,) = repair.record.environments
-    problems = _problems(request, unit, repair)
-    section = replace(recorded, diagnostics=(*recorded.diagnostics, *warnings, *problems))
+    (section,) = result.report.environments
+    problems = _problems(request, unit, result)
+    section = replace(section, diagnostics=(*section.diagnostics, *warnings, *problems))
     details = {
-        **repair.record.details,
+        **result.report.details,
         "unit": unit,
-        "command": list(repair.command),
-        "repaired": not repair.is_withdrawn,
-        **_exit_details(repair.ended.result),
+        "command": list(result.arguments),
+        "repaired": not result.is_withdrawn,
+        **_exit_details(result.outcome.result),
     }
-    return replace(repair.record, environments=(section,), details=details)
+    return replace(result.report, environments=(section,), details=details)
 
 
 def _start_error(environment: str, unit: str, failed: Failed) -> Diagnostic:
@@ -272,15 +278,15 @@ def _not_withdrawn_warning(environment: str, unit: str, error: NylError) -> Diag
     )
 
 
-def _problems(request: ExecRequest, unit: str, repair: _RepairResult) -> tuple[Diagnostic, ...]:
-    ended = repair.ended
-    if not ended.problem:
+def _problems(request: ExecRequest, unit: str, result: _RepairResult) -> tuple[Diagnostic, ...]:
+    outcome = result.outcome
+    if not outcome.problem:
         return ()
     environment = request.operation.environment
     fix = "check the command's output"
     if not request.source:
         fix += ", and add `--source HEAD` if it needs files that are newer than the recorded ones"
-    if not repair.is_withdrawn:
+    if not result.is_withdrawn:
         fix = Sentence(
             fix,
             "; the repair is recorded, so after ",
@@ -289,8 +295,8 @@ def _problems(request: ExecRequest, unit: str, repair: _RepairResult) -> tuple[D
         )
     return (
         Diagnostic(
-            Code.RUN_CANCELLED if ended.cancelled else Code.EXEC_FAILED,
-            f"the command for unit {unit} failed: {ended.problem}",
+            Code.RUN_CANCELLED if outcome.cancelled else Code.EXEC_FAILED,
+            f"the command for unit {unit} failed: {outcome.problem}",
             fix,
             environment=environment,
             unit=unit,

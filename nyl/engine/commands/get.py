@@ -22,14 +22,14 @@ from nyl.engine.prepare.invocation import open_invocation
 from nyl.engine.prepare.states import States, environment_named, selected_environments, state_of, stored_artifact
 from nyl.engine.prepare.units import analyzes_sources
 from nyl.engine.prepare.workspace import Workspace
-from nyl.engine.promotion.states import SettledStates
+from nyl.engine.promotion.states import SettledState, SettledStates
 from nyl.engine.resolution.producers import ArtifactReader, ProducerReceipt, Unavailable, recorded_producer_receipt
 from nyl.engine.rules.attestations import attestations_data, unit_attestation_reports
 from nyl.engine.rules.drift import health_of
 from nyl.engine.run.survey import survey_environment
 from nyl.project.resources import PREVIEW_REFS, Environment, EnvironmentSource
 from nyl.project.units import RenderedUnit, UnitAddress
-from nyl.state.model.documents import DesiredUnit, ObservedUnit, Provenance, UnitIdentity
+from nyl.state.model.documents import DesiredUnit, ObservedUnit, Provenance, Receipt, UnitIdentity
 from nyl.state.model.promotions import PromotionRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage import codec
@@ -135,15 +135,18 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
     declared = workspace.worktree.declared
     listed = [_listed(declared[name]) for name in selected if name in declared]
     states = States(workspace)
+    selects_preview = any(name not in declared for name in selected)
+    uses_previews = workspace.worktree.has_templates
     previews = []
-    if len(listed) < len(selected) or (workspace.worktree.has_templates and not names):
+    if selects_preview or (uses_previews and not names):
         states.batch_all()
         previews = [each for each in states.readable_previews() if not names or each.environment in names]
-    for name, location in {} if names else states.undeclared_states().items():
-        listed.append(ListedEnvironment(name, {}, "not declared", location.desired_ref, location.observed_ref, None))
-    if not (previews or workspace.worktree.has_templates):
-        return listed
-    return [*(ListedWithPreviews(**vars(each)) for each in listed), *map(_listed_preview, previews)]
+    if not names:
+        for name, refs in states.undeclared_states().items():
+            listed.append(ListedEnvironment(name, {}, "not declared", refs.desired_ref, refs.observed_ref, file=None))
+    if previews or uses_previews:
+        return [*(ListedWithPreviews(**vars(each)) for each in listed), *map(_listed_preview, previews)]
+    return listed
 
 
 def list_units(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[ListedUnit]:
@@ -156,10 +159,8 @@ def list_outputs(workspace: Workspace, names: Sequence[str], revision: str | Non
     """List the outputs of all receipts."""
     return [
         ListedOutput(name, unit, output, value)
-        for name, snapshot in _snapshots(workspace, names, revision)
-        for unit, observed in sorted(snapshot.observed.items())
-        if observed.receipt
-        for output, value in sorted(observed.receipt.outputs.items())
+        for name, unit, receipt in _receipts(workspace, names, revision)
+        for output, value in sorted(receipt.outputs.items())
     ]
 
 
@@ -167,10 +168,8 @@ def list_artifacts(workspace: Workspace, names: Sequence[str], revision: str | N
     """List the artifacts of all receipts."""
     return [
         ListedArtifact(name, unit, artifact, digest)
-        for name, snapshot in _snapshots(workspace, names, revision)
-        for unit, observed in sorted(snapshot.observed.items())
-        if observed.receipt
-        for artifact, digest in sorted(observed.receipt.artifacts.items())
+        for name, unit, receipt in _receipts(workspace, names, revision)
+        for artifact, digest in sorted(receipt.artifacts.items())
     ]
 
 
@@ -204,7 +203,7 @@ def list_promotions(workspace: Workspace, names: Sequence[str], revision: str | 
         return {"environment": name, "applied": summary.applied, **problem, **stored}
 
     states, selected = _batch(workspace, names)
-    read = _snapshot if names else _recorded
+    read = _snapshot if names else _snapshot_if_initialized
     return [
         entry(name, snapshot, record)
         for name in selected
@@ -236,10 +235,8 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
             name, unit.name, find_references(unit, workspace.driver_of(unit).reference_fields), unit.depends_on
         )
     )
-    needs: Mapping[str, set[str]] = {
-        unit: {edge.producer for edge in edges if edge.consumer == unit}
-        for unit in dict.fromkeys([*units, *(edge.producer for edge in edges)])
-    }
+    nodes = dict.fromkeys([*units, *(edge.producer for edge in edges)])
+    needs = {node: {edge.producer for edge in edges if edge.consumer == node} for node in nodes}
     return UnitGraph(name, _ordered(needs), edges)
 
 
@@ -250,7 +247,7 @@ def output_value(
 
     Raises NYL-VALUE-UNRESOLVED if a reference would not resolve, or with `allow_stale` if no value is recorded.
     """
-    reference = Reference("", UnitAddress(unit, environment), output=output)
+    reference = Reference(pointer="", producer=UnitAddress(unit, environment), output=output)
     return _value(workspace, environment, reference, revision, allow_stale=allow_stale)
 
 
@@ -265,7 +262,9 @@ def artifact_value(
     allow_stale: bool,
 ) -> Any:
     """Resolve an artifact, or a JSON pointer into it, like `output_value`."""
-    reference = Reference("", UnitAddress(unit, environment), artifact=artifact, artifact_pointer=pointer)
+    reference = Reference(
+        pointer="", producer=UnitAddress(unit, environment), artifact=artifact, artifact_pointer=pointer
+    )
     return _value(workspace, environment, reference, revision, allow_stale=allow_stale)
 
 
@@ -298,27 +297,31 @@ def unit_documents(
 def list_states(workspace: Workspace, environment: str, limit: int) -> list[ListedState]:
     """List the latest states, newest first."""
     store = state_of(workspace, environment)
-    states = SettledStates(store, store.read())
+    versions = SettledStates(store, store.read())
     now = workspace.clock.now()
     return [
         ListedState(
             environment=environment,
-            desired_commit=state.desired_commit,
-            observed_commit=state.observed_commit,
-            run=state.run,
-            source_commit=state.settled.source_commit,
-            since=state.settled.since,
-            age_seconds=max(0, int((now - state.settled.since).total_seconds())),
-            ended_at=state.ended_at,
-            current=state is states.current,
-            attestations=tuple(
-                ListedAttestation(scope or "environment", report.name, report.status, report.at)
-                for scope, reports in state.attestations.items()
-                for report in reports
-            ),
+            desired_commit=version.desired_commit,
+            observed_commit=version.observed_commit,
+            run=version.run,
+            source_commit=version.settled.source_commit,
+            since=version.settled.since,
+            age_seconds=max(0, int((now - version.settled.since).total_seconds())),
+            ended_at=version.ended_at,
+            current=version is versions.current,
+            attestations=_listed_attestations(version),
         )
-        for state in islice(states, limit)
+        for version in islice(versions, limit)
     ]
+
+
+def _listed_attestations(version: SettledState) -> tuple[ListedAttestation, ...]:
+    return tuple(
+        ListedAttestation(scope or "environment", report.name, report.status, report.at)
+        for scope, reports in version.attestations.items()
+        for report in reports
+    )
 
 
 def _describe_source(source: EnvironmentSource) -> str:
@@ -363,7 +366,7 @@ def _batch(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str
 def _units(states: States, name: str, revision: str | None) -> list[ListedUnit]:
     project = states.workspace.worktree
     declared = {} if revision else project.render(project.environments[name]).units
-    snapshot = _recorded(states, name, revision)
+    snapshot = _snapshot_if_initialized(states, name, revision)
     desired, observed = (snapshot.desired, snapshot.observed) if snapshot else ({}, {})
     listed = []
     for unit in sorted({*declared, *desired, *observed}):
@@ -371,18 +374,18 @@ def _units(states: States, name: str, revision: str | None) -> list[ListedUnit]:
         receipt = observed[unit].receipt if unit in observed else None
         listed.append(
             ListedUnit(
-                name,
-                unit,
-                _kind(declared.get(unit), known.unit if known else None),
-                _state(desired.get(unit)),
-                receipt.run if receipt else None,
-                str(declared[unit].location) if unit in declared else None,
+                environment=name,
+                unit=unit,
+                kind=_kind(declared.get(unit), known.unit if known else None),
+                state=_lifecycle(desired.get(unit)),
+                run=receipt.run if receipt else None,
+                file=str(declared[unit].location) if unit in declared else None,
             )
         )
     return listed
 
 
-def _recorded(states: States, name: str, revision: str | None) -> StateSnapshot | None:
+def _snapshot_if_initialized(states: States, name: str, revision: str | None) -> StateSnapshot | None:
     try:
         return _snapshot(states, name, revision)
     except NylError as error:
@@ -398,12 +401,14 @@ def _snapshot(states: States, name: str, revision: str | None) -> StateSnapshot:
 
 def _kind(declared: RenderedUnit | None, recorded: UnitIdentity | None) -> str:
     """Return the incarnation's kind, falling back to the declared and then the recorded kind."""
-    if declared is None or (recorded is not None and recorded.uid is not None):
-        return recorded.kind if recorded else ""
-    return declared.kind
+    if recorded is not None and recorded.uid is not None:
+        return recorded.kind
+    if declared is not None:
+        return declared.kind
+    return recorded.kind if recorded else ""
 
 
-def _state(document: DesiredUnit | None) -> str | None:
+def _lifecycle(document: DesiredUnit | None) -> str | None:
     """Return the recorded lifecycle. A unit without an incarnation has one only while it is held."""
     if document is None or (document.unit.uid is None and document.hold is None):
         return None
@@ -414,6 +419,13 @@ def _snapshots(workspace: Workspace, names: Sequence[str], revision: str | None)
     states, selected = _batch(workspace, names)
     for name in selected:
         yield name, _snapshot(states, name, revision)
+
+
+def _receipts(workspace: Workspace, names: Sequence[str], revision: str | None) -> Iterator[tuple[str, str, Receipt]]:
+    for name, snapshot in _snapshots(workspace, names, revision):
+        for unit, observed in sorted(snapshot.observed.items()):
+            if observed.receipt:
+                yield name, unit, observed.receipt
 
 
 def _ordered(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
@@ -434,20 +446,23 @@ def _value(
     observed = snapshot.observed.get(unit)
     if desired is None and observed is None:
         raise _unrecorded_unit(environment, unit, {*snapshot.desired, *snapshot.observed})
-    read = partial(stored_artifact(store), snapshot)
-    production = recorded_producer_receipt(reference.producer, desired, observed, snapshot.observed_commit, read)
-    if revision is None and isinstance(production, ProducerReceipt):
-        production = _obstacle(workspace, reference.producer, snapshot) or production
-    if isinstance(production, ProducerReceipt):
-        return production.value(reference)
-    stale = _last_production(unit, observed, read) if allow_stale else None
+    read_artifact = partial(stored_artifact(store), snapshot)
+    receipt = recorded_producer_receipt(reference.producer, desired, observed, snapshot.observed_commit, read_artifact)
+    if isinstance(receipt, Unavailable):
+        unavailable = receipt
+    elif revision is None and (outdated := _why_outdated(workspace, reference.producer, snapshot)):
+        unavailable = outdated
+    else:
+        return receipt.value(reference)
+
+    stale = _last_receipt(unit, observed, read_artifact) if allow_stale else None
     update = Sentence("run ", command("reconcile", environment))
     if stale is None:
-        raise _unresolved(environment, reference, production, update)
+        raise _unresolved(environment, reference, unavailable, update)
     workspace.listener(
         Diagnostic(
             Code.VALUE_UNRESOLVED,
-            Sentence(f"Using the last recorded value of {reference}: ", production.reason, "."),
+            Sentence(f"Using the last recorded value of {reference}: ", unavailable.reason, "."),
             update,
             Severity.WARNING,
             environment,
@@ -466,7 +481,7 @@ def _unrecorded_unit(environment: str, unit: str, known: Iterable[str], part: st
     )
 
 
-def _obstacle(workspace: Workspace, producer: UnitAddress, snapshot: StateSnapshot) -> Unavailable | None:
+def _why_outdated(workspace: Workspace, producer: UnitAddress, snapshot: StateSnapshot) -> Unavailable | None:
     """Return why a unit's receipt is outdated at the source commit, or None if it is current."""
     name = producer.environment or ""
     invocation = open_invocation(workspace, Selection((name,)), SourceChoice(), requires_promotion=False)
@@ -479,17 +494,17 @@ def _obstacle(workspace: Workspace, producer: UnitAddress, snapshot: StateSnapsh
     return Unavailable(Sentence(f"{producer} is not current: ", resolution.decision.reason))
 
 
-def _last_production(unit: str, observed: ObservedUnit | None, read: ArtifactReader) -> ProducerReceipt | None:
+def _last_receipt(unit: str, observed: ObservedUnit | None, read: ArtifactReader) -> ProducerReceipt | None:
     if observed is None or observed.receipt is None:
         return None
     provenance = Provenance(unit, observed.unit.uid or "", observed.receipt.execution_key)
     return ProducerReceipt(observed.receipt, provenance, read)
 
 
-def _unresolved(environment: str, reference: Reference, production: Unavailable, update: str) -> NylError:
+def _unresolved(environment: str, reference: Reference, unavailable: Unavailable, update: str) -> NylError:
     return NylError(
         Code.VALUE_UNRESOLVED,
-        Sentence(f"Cannot resolve {reference}: ", production.reason, "."),
+        Sentence(f"Cannot resolve {reference}: ", unavailable.reason, "."),
         Sentence(update, "; --allow-stale prints the last recorded value"),
         environment=environment,
         unit=reference.producer.unit,

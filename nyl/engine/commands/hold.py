@@ -26,7 +26,9 @@ _SHORT_OPERATION = timedelta(seconds=30)
 
 _TRIES = 3
 
-_SHOWN = 64
+_NO_COMMIT = "0" * 40
+
+_SHOWN_CHARACTERS = 64
 """The number of characters to print of an invalid name."""
 
 
@@ -38,31 +40,31 @@ class _HoldRequest(Struct, frozen=True):
     kinds: dict[str, tuple[str, str]]
     head: str
 
-    def change(self, snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
+    def state_change(self, snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
         """Return the held documents. Existing holds are unchanged."""
-        hold = self.hold(actor)
+        new_hold = self.hold_by(actor)
         record = snapshot.environment_record
-        declared = DeclaredKinds(record.source_commit if record else self.head, self.kinds)
+        source_commit = record.source_commit if record else self.head
+        declared = DeclaredKinds(source_commit, self.kinds)
         documents = {}
         for unit in self.units:
-            recorded = snapshot.desired.get(unit)
-            document = ensure_held(snapshot.environment, unit, recorded, hold, declared)
-            if document is not recorded:
-                documents[unit] = document
+            before = snapshot.desired.get(unit)
+            after = ensure_held(snapshot.environment, unit, before, new_hold, declared)
+            if after is not before:
+                documents[unit] = after
+        entries = {unit: _summary_entry("held", self.reason) for unit in documents}
         return StateChange(
-            DraftTransition(
-                desired=documents, summary={"units": {unit: _summary_entry("held", self.reason) for unit in documents}}
-            ),
+            DraftTransition(desired=documents, summary={"units": entries}),
             count=f"{len(documents)} held",
             details={"held": sorted(self.units)},
-            diagnostics=self.unknown(snapshot.environment, frozenset(snapshot.desired)),
+            diagnostics=self.unknown_unit_warnings(snapshot.environment, frozenset(snapshot.desired)),
         )
 
-    def hold(self, actor: Actor) -> Hold:
+    def hold_by(self, actor: Actor) -> Hold:
         """Return the hold record."""
         return Hold(str(actor.identity), actor.at, self.reason)
 
-    def unknown(self, environment: str, recorded: frozenset[str]) -> tuple[Diagnostic, ...]:
+    def unknown_unit_warnings(self, environment: str, recorded: frozenset[str]) -> tuple[Diagnostic, ...]:
         """Return a warning for each unit that is neither declared nor recorded."""
         known = recorded | self.kinds.keys()
         return tuple(_unknown_unit(environment, unit, known) for unit in self.units if unit not in known)
@@ -78,16 +80,20 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
     attempt = replace(operation, wait_lease=None)
     for _ in range(_TRIES):
         try:
-            return operate_after_import(workspace, attempt, request.change)
+            return operate_after_import(workspace, attempt, request.state_change)
         except LeaseUnavailable as occupied:
-            sent = _send(workspace, operation, request, occupied) if occupied.held else None
-            if sent is not None:
-                return sent
-            timeout = max(operation.wait_lease or timedelta(0), _SHORT_OPERATION if occupied.held else timedelta(0))
-            if attempt.wait_lease == timeout or not timeout:
+            run_may_be_alive = occupied.held
+            if run_may_be_alive:
+                report = _send(workspace, operation, request, occupied)
+                if report is not None:
+                    return report
+            minimum_wait = _SHORT_OPERATION if run_may_be_alive else timedelta(0)
+            wait = max(operation.wait_lease or timedelta(0), minimum_wait)
+            has_already_waited = attempt.wait_lease == wait
+            if has_already_waited or not wait:
                 raise
-            attempt = replace(operation, wait_lease=timeout)
-    return operate_after_import(workspace, attempt, request.change)
+            attempt = replace(operation, wait_lease=wait)
+    return operate_after_import(workspace, attempt, request.state_change)
 
 
 def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]) -> Report:
@@ -103,7 +109,7 @@ def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequen
     environment = environment_named(workspace, operation.environment)
     declared = workspace.worktree.selected(environment)
     kinds = {unit.name: (unit.api_version, unit.kind) for unit in declared}
-    head = workspace.head or "0" * 40
+    head = workspace.head or _NO_COMMIT
     named = named_units(operation.environment, units)
     for unit in named:
         if not is_name(unit):
@@ -112,7 +118,7 @@ def _hold_request(workspace: Workspace, operation: StateOperation, units: Sequen
 
 
 def _invalid_name(environment: str, unit: str) -> NylError:
-    shown = unit if len(unit) <= _SHOWN else f"{unit[:_SHOWN]}…"
+    shown = unit if len(unit) <= _SHOWN_CHARACTERS else f"{unit[:_SHOWN_CHARACTERS]}…"
     message = f"Cannot hold {shown!r} in {environment}: it is not a valid unit name."
     return NylError(Code.UNIT_UNKNOWN, message, NAME_RULE, environment=environment)
 
@@ -123,7 +129,7 @@ def _send(
     """Send the holds to the run that has the lease. Return None if it does not read holds."""
     run = occupied.holder.run
     identity = commit_identity(workspace, operation.author)
-    record = request.hold(Actor(identity, run, workspace.clock.now()))
+    record = request.hold_by(Actor(identity, run, workspace.clock.now()))
     store = state_of(workspace, operation.environment)
     if not store.send_holds(run, dict.fromkeys(request.units, record), identity, occupied.tips):
         return None
@@ -135,23 +141,23 @@ def _send(
 def _resumption(snapshot: StateSnapshot, units: tuple[str, ...]) -> StateChange:
     documents = {}
     for unit in units:
-        recorded = snapshot.desired.get(unit)
-        if recorded is None:
+        before = snapshot.desired.get(unit)
+        if before is None:
             raise _nothing_to_resume(snapshot, unit)
-        document = lift_hold(recorded)
-        if document is not recorded:
-            documents[unit] = document
+        after = lift_hold(before)
+        if after is not before:
+            documents[unit] = after
+    entries = {unit: _summary_entry("resumed", "") for unit in documents}
+    approval_warnings = tuple(
+        repair_approval_warning(snapshot.environment, unit, repair)
+        for unit in sorted(documents)
+        if (repair := repair_of(snapshot.observed.get(unit))) is not None
+    )
     return StateChange(
-        DraftTransition(
-            desired=documents, summary={"units": {unit: _summary_entry("resumed", "") for unit in documents}}
-        ),
+        DraftTransition(desired=documents, summary={"units": entries}),
         count=f"{len(documents)} resumed",
         details={"resumed": sorted(documents)},
-        diagnostics=tuple(
-            repair_approval_warning(snapshot.environment, unit, repair)
-            for unit in sorted(documents)
-            if (repair := repair_of(snapshot.observed.get(unit))) is not None
-        ),
+        diagnostics=approval_warnings,
     )
 
 
