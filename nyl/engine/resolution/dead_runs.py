@@ -1,7 +1,14 @@
-"""Load a ledger with the results of dead runs, which stopped without a transition commit.
+"""Find the results that dead runs left behind, and hand them to the next run.
 
-A run that could not push saves its results locally. They are pushed to its run ref first, and then imported like those
-of any other dead run. Loading also applies renames.
+Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
+next run must import it or would deploy `db` again. That takes two steps:
+
+1. A run that could not reach the remote has written its results to the clone and to a file, as a *saved run*.
+   `restore_saved_runs` pushes the clone's copies to their run refs, and `restore_run` a file's.
+2. `load_ledger` creates the next run's *ledger*: the state that it read, with newer results on top. The results of
+   dead runs wait in `ledger.takeover` until `ledger.settle` imports them, unit by unit.
+
+The other public functions are for commands that only need to know whether there is something to import.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -51,11 +58,15 @@ def load_ledger(
     *,
     skips_invalid_renames: bool = False,
 ) -> Ledger:
-    """Return a ledger with the results of dead runs and the renames that `units` declare.
+    """Return a ledger with the results of dead runs, and with the renames that `units` declare in `movedFrom`.
 
-    Results that depend on an execution key are settled later, during resolution. Raises NYL-RUN-FOREIGN for a dead run
-    of another state, and NYL-MOVE-INVALID.
+    `history` finds further renames in the source's history. The resolver imports the results that must be compared
+    with a unit's current execution key; all others are imported here.
+
+    Raises NYL-RUN-FOREIGN for a dead run of another state, and NYL-MOVE-INVALID. With `skips_invalid_renames`, an
+    invalid rename causes all renames to be ignored instead.
     """
+    # The next transition commit must record each `nyl lease break`, even if the broken run has no results.
     breaks = unrecorded_breaks(snapshot.lease, snapshot.runs)
     runs = _runs_to_import(store, snapshot, now)
     rendered = {name: unit.rendered for name, unit in units.items()}
@@ -67,11 +78,13 @@ def load_ledger(
             raise
         renames = {}
     empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = empty_ledger.overlay(snapshot)
+    ledger = empty_ledger.overlay(snapshot)  # This applies the renames to the snapshot.
+    # A dead run may have received holds that it did not record.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
 
+    # The runs still have the names from before these renames.
     renaming = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
     newer: dict[str, frozenset[str]] = {}
@@ -84,6 +97,7 @@ def load_ledger(
 
 
 def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
+    """Return the dead runs, oldest first, with each unit under the name that the state has for it."""
     dead = importable_runs(snapshot, now)
     # The results of another state's run describe other resources, and must not be imported.
     for ref in dead.values():
@@ -93,14 +107,12 @@ def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) ->
 
 
 def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
-    """Return the expired or broken runs that may have results to import.
-
-    Runs that a transition already imported are excluded, even if their refs still exist.
-    """
+    """Return the runs that have something to import, and have ended, expired or been stopped by `nyl lease break`."""
     lease = snapshot.lease
     broken = {lease_break.run for lease_break in unrecorded_breaks(lease, snapshot.runs)}
     recorded_already = set()
-    # A landed lease proves that these runs are in the state, even if their refs have not been deleted yet.
+    # A lease is "landed" once its run has written the transition commit. That run and those that it imported
+    # ("consumed") are then in the state, even if their refs have not been deleted yet.
     if lease is not None and lease.state is LeaseState.LANDED:
         recorded_already = {lease.run, *lease.consumed}
     importable = {}
@@ -127,9 +139,11 @@ def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRec
 
 def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     record = ref.record
+    # No result has been recorded since the run read the state.
     if record.read_observed == snapshot.observed_commit:
         return True
-    # An outdated clone's rollback read an old state, but it lasts until its units are deployed again.
+    # A rollback with --local and --source may have read an old state, if its clone was outdated. Its commit is still
+    # deployed until later runs have deployed all of its units again.
     used_source_option = record.chosen_by is not None
     if record.local and used_source_option:
         return any(not has_later_receipt(snapshot.observed.get(unit), record.run) for unit in ref.desired)
@@ -140,24 +154,27 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
 def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
     """Read a state that has no dead run to import, for a command that does other work before it writes.
 
-    If there is a dead run, `take` waits for its import or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may
-    still be alive is ignored.
+    `take` takes the lease. If there is a dead run, it waits until another command has imported it, or raises
+    NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
     may_have_live_run = not availability.importable
     if availability.free or may_have_live_run:
         return snapshot
+    # The lease is taken only for that wait or error.
     session = take()
     session.abandon()
     return store.read()
 
 
 def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
-    """Settle the results that need no execution key, and those of units that were deselected or changed kind."""
+    """Import the results of dead runs that will not be compared with a current execution key."""
     takeover = ledger.takeover
+    # These results count whatever the key is, such as those of teardowns and interrupted executions.
     for name in takeover.settled_at_once:
         ledger.settle(name, key=None)
+    # Of the rest, a unit has no key to compare if it is not among `units`, or has changed its kind.
     for name in takeover.pending:
         unit = units.get(name)
         started_kind = takeover.kind_left(name)
@@ -189,9 +206,10 @@ def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> Non
 
 
 def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
-    """Reduce a run of a removed preview to its starts, so that its units count as uncertain in the new preview.
+    """If a run belongs to a removed preview of the same name, keep only its start records.
 
-    The removal may have deleted its resources, or the run may have created them afterwards.
+    Its units then count as uncertain in the new preview: the removal may have deleted their resources, or the run may
+    have created them afterwards. Teardowns, and units that the new preview already records, are left out entirely.
     """
     if not predates(ref.record, snapshot.record):
         return ref
@@ -268,10 +286,14 @@ def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapsho
 
 
 def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
-    """Write the run ref's commit, and release the lease if the run finished without releasing it."""
+    """Write the commits to push, and return their updates, or none if the saved run adds nothing.
+
+    The first update is the run ref's. A second one releases the lease, if the run finished without releasing it.
+    """
     run = saved.record.run
     lease = snapshot.lease
     stored = snapshot.runs.get(run)
+    # An import deletes the run ref, or marks it as recorded until it is deleted.
     if stored is None or run in recorded_runs(lease, {run: stored.commit}):
         restored = _late_results(store, saved, snapshot)
     else:
@@ -282,6 +304,7 @@ def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, com
     parent = stored.commit if stored else None
     files = RunLayout().files(Batch(checkpoints=restored.checkpoints, starting=restored.desired))
     parents = (parent,) if parent else ()
+    # With `from_nothing`, the commit contains only these files, and none of its parent's.
     run_spec = replace(committer.run(restored.record, files, parents), from_nothing=True)
     run_ref = store.refs.run(run)
     holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
@@ -310,17 +333,22 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
     if read_commit:
         changed = store.changed_since(snapshot, read_commit)
     missing = {unit for unit in saved.checkpoints if _is_missing(unit, saved, snapshot, has_changed=unit in changed)}
+    # The import of a late result for an uncertain unit keeps it as "evidence", which `nyl recover` can accept.
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
     if missing <= evidence.keys():
         return None
     record = replace(saved.record, state=RunState.FINISHED, executing={})
     start_records = {unit: document for unit, document in saved.desired.items() if unit in missing}
     checkpoints = {unit: checkpoint for unit, checkpoint in saved.checkpoints.items() if unit in missing}
-    return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)
+    return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)  # not committed yet
 
 
 def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
-    """Check whether the state is still waiting for the result of this execution."""
+    """Return whether the state still waits for a saved result, after an import that lacked it.
+
+    Such an import normally makes the unit uncertain. `has_changed` is whether its observed record differs from the one
+    that the saved run read.
+    """
     result = saved.checkpoints[unit].observed
     started = saved.desired.get(unit)
     desired = snapshot.desired.get(unit)
@@ -331,7 +359,8 @@ def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_change
         return False
     run = saved.record.run
     observed = snapshot.observed.get(unit)
-    # An operator allowed a retry, which has not run yet.
+    # The record is as before the run, so an operator has cleared the condition to allow a retry, which has not run
+    # yet. Only a success with the inputs that are still desired matters then.
     if not has_changed:
         return _has_receipt_of(result, run) and started.execution_key == desired.execution_key
     if observed is None or observed.condition is None:
@@ -350,7 +379,8 @@ def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
 
 
 def _merged_with_stored(saved: RunRef, stored: RunRef) -> RunRef | None:
-    """Return the contents of a run ref that is not imported yet, or None if the saved run adds nothing."""
+    """Combine a saved run with its run ref, which is not imported yet. Return None if the saved run adds nothing."""
+    # A finished run's copy is complete, except for lease breaks that were noted on the ref for its importer.
     if saved.record.state is RunState.FINISHED:
         return replace(saved, record=replace(saved.record, breaks=stored.record.breaks))
     # The run may have continued after it saved this copy. A unit that ran again has a checkpoint from its first turn.

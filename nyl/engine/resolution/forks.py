@@ -1,10 +1,15 @@
-"""Find out what a source commit asks for when it does not contain a recorded commit, by way of their merge base.
+"""Find out what a source commit asks for when it lacks a *recorded* commit, one that nyl's state refers to.
 
 Suppose that `main` added a unit after a hotfix branched off. The hotfix lacks that unit, but did not remove it, so it
 must not tear it down. Likewise, it must not run its older version of a migration with `forwardOnly: true`, unless it
 changed that migration. Any other unit runs in the version that the source commit has.
 
-If `main` then replaces the hotfix without having merged it, `replaced_override` warns about the units that lose it.
+`Forks` answers such questions. It first relates the two commits: the source commit CONTAINS the recorded one, is OLDER
+(an ancestor, as in a rollback), has DIVERGED (as a hotfix has), or the history is UNKNOWN. A diverged commit asks only
+for the changes on its own side of the merge base.
+
+The rest of the module builds one warning: a hotfix was deployed with --source (an *override*), and `main` replaces it
+without having merged it. `replaced_override` lists the units that lose the hotfix.
 """
 
 from collections.abc import Collection
@@ -45,7 +50,10 @@ class _Fork(Struct, frozen=True):
 
 
 class Forks:
-    """Compares a run's source commit with recorded commits. A shallow clone fetches commits as needed."""
+    """Compares a run's source commit with recorded commits. A shallow clone fetches commits as needed.
+
+    The `ledger`, the run's view of nyl's state, supplies the former names of renamed units and environments.
+    """
 
     def __init__(self, workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, ledger: Ledger) -> None:
         source = prepared.source
@@ -54,18 +62,22 @@ class Forks:
         self._store = store
         self._ledger = ledger
         self._source_commit = source.commit
+        # --worktree deploys a "worktree snapshot", a commit without parents. Its history is that of its "base", the
+        # commit that was checked out. That is None in a repository without commits.
         self._history_tip = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
 
     def is_older(self, unit: str, recorded: str) -> bool | None:
-        """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown."""
+        """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown.
+
+        Every ancestor counts as older, even if the unit is unchanged, as the rule for `forwardOnly` requires.
+        """
         fork = self._fork(recorded)
         if fork.relation is Relation.UNKNOWN:
             return None
         if fork.relation is Relation.DIVERGED:
             return not self._has_own_version(unit, recorded, fork.bases)
-        # The rule for forward-only units counts every ancestor as older, even if the unit is unchanged.
         return fork.relation is Relation.OLDER
 
     def is_diverged(self, recorded: str) -> bool:
@@ -73,18 +85,24 @@ class Forks:
         return self._fork(recorded).relation is Relation.DIVERGED
 
     def keeps(self, document: DesiredUnit, recorded: str, *, is_forward_only: bool) -> bool:
-        """Return whether a unit that a recorded commit declares is only missing from the source, and not removed."""
+        """Return whether a unit that a recorded commit declares must stay, although the source commit lacks it.
+
+        A hotfix keeps the units that it did not remove itself. A rollback keeps only those with `forwardOnly: true`.
+        """
         fork = self._fork(recorded)
         has_removed = partial(self._has_removed, document, fork.bases)
         return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
 
     def removes(self, document: DesiredUnit, spared_since: str) -> bool:
-        """Return whether the source has removed a unit that an earlier source commit merely lacked."""
+        """Return whether the source commit removes a unit that an earlier run kept, as decided by `keeps`.
+
+        It does if it contains the commit `spared_since`, or has diverged from it and removed the unit itself.
+        """
         fork = self._fork(spared_since)
         return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.bases))
 
     def adds_again(self, former: FormerUnit) -> bool:
-        """Return whether the source added a released or moved unit again after it left."""
+        """Return whether the source, which declares a released or moved unit, added it again after its removal."""
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
@@ -98,7 +116,7 @@ class Forks:
         return name_among(document, self._versions.units_at(recorded)) is None
 
     def _find_fork(self, recorded: str) -> _Fork:
-        """Relate the source commit to a recorded one. A snapshot counts as its base."""
+        """Relate the source commit to a recorded one. If a fetch or another step fails, the relation is unknown."""
         if self._history_tip is None or recorded == self._source_commit:
             return _Fork(Relation.CONTAINS)
         with suppress(NylError):
@@ -106,15 +124,18 @@ class Forks:
         return _Fork(Relation.UNKNOWN)
 
     def _compare_histories(self, source: str, recorded: str) -> _Fork:
+        """Relate two commits, first with local history and then by fetching. A worktree snapshot counts as its base."""
         access = self._store.access
         recorded = access.base_commit(recorded)
         repository = self._workspace.repository
         if is_known_ancestor(repository, recorded, source):
             return _Fork(Relation.CONTAINS)
 
+        # `precedes` and `search_history` both test for an ancestor, and fetch the history that a shallow clone lacks.
         remote = SourceRemote(self._workspace).refs
         is_source_older = precedes(repository, remote, source, recorded, refs=())
-        # The comparison has shown whether the commit has parents, so only a snapshot is fetched with its files.
+        # A shallow clone may recognize a worktree snapshot only by fetching it with its files. This step comes after
+        # `precedes`, which has shown whether the commit has parents, so that no ordinary commit is fetched that way.
         snapshot_base = access.base_commit(recorded, fetch=True)
         if snapshot_base != recorded:
             recorded = snapshot_base
@@ -130,7 +151,7 @@ class Forks:
         return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded, source))
 
     def _fetch_files(self, commit: str) -> None:
-        SourceRemote(self._workspace).has_commit(commit)
+        SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
 
     def _has_own_version(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
@@ -144,7 +165,7 @@ class Forks:
     def _has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
         """Return whether the source repeats the recorded side's changes to a unit, as a squash merge does."""
         versions = self._versions
-        # The recorded commit may be a snapshot that only the state repository has.
+        # The recorded commit may be a worktree snapshot that only the state repository has.
         if self._workspace.objects.resolve(recorded) is None:
             return False
         name = self._name_at(unit, recorded)
@@ -178,10 +199,11 @@ class Forks:
         return name_among(document, self._versions.units_at(commit)) or unit
 
     def _has_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
-        """Return whether the source's side removed or disabled a unit. Without a base, its whole history counts."""
+        """Return whether the source's side removed or disabled a unit. Without a merge base, all history counts."""
         return self._adds_or_removes(document.unit, (document.unit.name, *former_names(document)), bases)
 
     def _adds_or_removes(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
+        """Return whether the source's side added, removed or disabled a unit, under any of its `names`."""
         history = DeclarationHistory(self._workspace, self._environment)
         tip = self._history_tip or self._source_commit
         return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)
@@ -190,7 +212,11 @@ class Forks:
 def undone_hotfix(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
-    """Warn if a version that a person has chosen or proposed lacks the deployed hotfix. A rollback is not a hotfix."""
+    """Return the warning of `replaced_override`, unless the deployed override is a rollback rather than a hotfix.
+
+    Use it for a commit that is not deployed yet: that of a pull request, a promotion or a plan with --source.
+    """
+    # A rollback pauses the environment. The pause has the commit that it restored, and the one that is deployed now.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:
@@ -201,7 +227,7 @@ def undone_hotfix(
 def replaced_override(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
-    """Warn about the units that lose changes which were deployed with --source, such as a hotfix."""
+    """Return a warning if units lose changes that were deployed with --source, such as a hotfix."""
     record = snapshot.environment_record
     commit = prepared.source.commit
     if record is None or record.source_commit == commit:
@@ -251,10 +277,14 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
 
 
 def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: Collection[str]) -> str | None:
-    """Name a recorded unit that the source commit changes or removes. A rename alone loses nothing."""
+    """Return a unit's entry in the warning, such as "db (leaves)", or None if the source at most renames it.
+
+    `recorded` has the names of the environment's recorded units.
+    """
     name = desired.unit.name
     if name in prepared.units:
         return None if declares_as_recorded(prepared, desired) else name
+    # The source lacks that name, so look for a new unit that shares a current or former name with it.
     recorded_names = {name, *former_names(desired)}
     for new_name, unit in prepared.units.items():
         if new_name in recorded:
@@ -270,11 +300,10 @@ def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: C
 
 
 def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
-    """Return whether --source selected the deployed commit, as far as that is known without a round trip."""
+    """Return whether --source selected the deployed commit, as far as that is known without a fetch."""
     promotion = prepared.source.promotion
     record = snapshot.environment_record
     access = store.access
-    # A shallow clone may lack the transition that the last step reads.
     if snapshot.override is not None:
         return True
     if promotion is not None and record is not None:
@@ -282,6 +311,7 @@ def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: State
         applied = record.applied_promotion_sequence or 0
         if promotion.sequence <= applied:
             return True
+    # The transition commit that recorded the deployment shows it too. This comes last, as a shallow clone may lack it.
     path = f":(top,literal){access.paths.environment}"
     message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", path).stdout
     return has_source_override(message.decode(errors="replace"))

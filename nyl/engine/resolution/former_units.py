@@ -1,10 +1,15 @@
-"""Find the records of units that the source commit still declares, although a later commit released or moved them.
+"""Handle *former units*: those that a later commit released or moved, but that the source commit still declares.
 
 Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares it again,
 and the state no longer has its receipt, so it would run as a new unit. Instead, it gets its receipt back from the
 state's history. A unit that was moved to another environment is skipped, and its consumers read it there.
 
-A script that deploys something looks like a one-off script, so a rollback reports each one that it skips.
+A script that deploys something looks like a one-off script. If version 2 replaced it with a *newer unit*, a rollback
+that skips it leaves version 2 live. A rollback therefore reports each script that it skips.
+
+`recall_former_units` is called before the units are resolved, and `skipped_scripts` for the report. Both use the run's
+*ledger*, the state that it read with its own changes on top. `Forks` compares the source commit's Git history with
+that of another commit, such as the one that removed a unit.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -39,7 +44,11 @@ def recall_former_units(
     foreign: ForeignProducers,
     reapplied: Collection[str],
 ) -> dict[str, Resolution]:
-    """Restore the released units' records in the ledger, and return the resolutions of those that stay unrecorded."""
+    """Restore the released units' records in the ledger, and return the resolutions of the other former units.
+
+    Those were moved, or are blocked because their record cannot be read. For `skipped_scripts`, this also sets
+    `ledger.replacements`, which maps each script that a rollback brings back to the newer units.
+    """
     resolutions = {}
     newer_units = _newer_units(prepared, ledger)
     returning_scripts = list(_unreleased_scripts(prepared, ledger, forks, newer_units))
@@ -63,9 +72,10 @@ def recall_former_units(
 
 
 def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is_run: bool) -> Iterator[Diagnostic]:
-    """Name each script that a rollback skips. In a run, this is an error if a newer unit may have replaced it.
+    """Yield a diagnostic for each script that a rollback skips. In a run, it is an error if there are newer units.
 
-    Later runs find an ordinary receipt, so this includes the scripts that are blocked or that --unit leaves out.
+    This includes scripts that are blocked or that --unit leaves out. Only this run can report them, because it stores
+    their restored receipts, which later runs cannot distinguish from ordinary ones.
     """
     environment = ledger.snapshot.environment
     for name, newer in sorted(ledger.replacements.items()):
@@ -75,7 +85,7 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
         has_work = resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
         if has_new_result or has_work:
             continue
-        # A forward-only unit has its own warning.
+        # A unit that is skipped for `forwardOnly: true` has its own warning.
         if resolution.is_skipped:
             continue
         condition = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
@@ -90,7 +100,10 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
 
 
 def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ...]:
-    """Return the units that a rollback removes and that may have deployed something. It spares forward-only ones."""
+    """Return the recorded units that the source commit lacks and that may have deployed something.
+
+    Those with `forwardOnly: true` are left out, because a rollback keeps them.
+    """
     newer = []
     for name, document in sorted(ledger.recorded.items()):
         if name in prepared.units or not is_owned(document):
@@ -103,19 +116,25 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
 def _unreleased_scripts(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, newer: Collection[str]
 ) -> Iterator[str]:
-    """Yield the scripts that a rolled-back commit removed without releasing them, as when its run was cancelled."""
+    """Yield the scripts that a rollback brings back, and that still have their records.
+
+    Suppose that version 2 replaces the script `job` with `newer`, and its run is cancelled after it has deployed
+    `newer`. `job` is not released, so a rollback to version 1 finds it current, and skips it like a restored script.
+    """
     record = ledger.snapshot.environment_record
     if record is None or not newer:
         return
     recorded = ledger.recorded
     newer_commits = {recorded[name].source_commit for name in newer}
-    # The stored ownership set predates a dead run that is only now imported.
+    # A removed script is normally missing from the stored ownership set. But if a newer unit comes from a dead run
+    # that this run imports, that set was written before the removal.
     is_ownership_outdated = not ledger.takeover.touched.isdisjoint(newer)
     for name, unit in prepared.units.items():
         may_have_been_removed = is_ownership_outdated or name not in record.ownership
         if not (name in recorded and may_have_been_removed and unit.is_script):
             continue
         document = recorded[name]
+        # Removing a script releases it only if it has no teardown. A forward-only script has its own warning.
         if "teardown" in document.spec or is_forward_only(document.spec):
             continue
         if any(forks.rolls_back_removal(document, commit) for commit in newer_commits):
@@ -123,10 +142,11 @@ def _unreleased_scripts(
 
 
 def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
-    """Yield the former units that the source declares without having added them again, by their names in it."""
+    """Yield each former unit that the source commit still declares, with the name that it has there."""
     # An old record must not replace that of another unit, a hold, or what a dead run did under this name.
+    # A record without a uid is that of a unit that has not been created.
     taken_names = {name for name, document in ledger.recorded.items() if document.unit.uid or ledger.is_held(name)}
-    taken_names.update(ledger.takeover.pending, ledger.dropped)
+    taken_names.update(ledger.takeover.pending, ledger.dropped)  # results to import, and records to delete
     oldest_first = without_recorded(former_units(ledger.snapshot), ledger.recorded)
     # If several former units had one name, the newest gets it.
     for former in reversed(oldest_first):
@@ -174,7 +194,8 @@ def _resolve_moved(
         return _blocked_without_record(environment, name, why)
     address, producer = found
     moved = f"it was moved to {address.environment}"
-    # Skipping the unit would silently drop a hotfix's change to it. An unknown history does not count as a change.
+    # Skipping the unit would silently drop a hotfix's change to it. The source commit does not contain the move, so
+    # its version of the unit is older unless it has changed it. An unknown history (None) does not count as a change.
     has_own_version = forks.is_older(name, former.removed_at) is False
     if has_own_version:
         fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"

@@ -2,7 +2,13 @@
 
 Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` finds the record of `net` in the state of
 `shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
-or its environment may since have been renamed, moved or removed.
+or its environment may since have been renamed, moved or removed. The lookup has these steps:
+
+1. `_environment_of` finds the present name of `shared`.
+2. `_find_in` finds the name under which its state stores `net`.
+3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that,
+   `_was_removed` distinguishes a removed unit from one that is not deployed yet.
+4. `recorded_producer_receipt` decides whether the record's receipt may be read.
 
 See docs/guide/outputs.md.
 """
@@ -63,7 +69,7 @@ class ProducerReceipt(Struct, frozen=True):
     declared: tuple[str, ...] = ()
     """The attestations that the stored unit declares, if it belongs to another environment."""
     upstream_runs: Mapping[str, str] = {}
-    """The runs that last executed it and its dependencies, if it belongs to another environment."""
+    """The IDs of the runs that last executed it and its dependencies, if it belongs to another environment."""
     verifiable: bool = True
     """False if `nyl verify` does not repeat its tests."""
     needs_approval: bool = False
@@ -87,13 +93,18 @@ class ProducerReceipt(Struct, frozen=True):
         if artifact not in self.receipt.artifacts:
             raise _unresolved(reference, f"the last run of {unit} recorded no such artifact")
         try:
+            # An image's earlier tags are left out, so that it has the same value after a rollback as before.
             return get(without_earlier_tags(self.artifact(unit, artifact)), reference.artifact_pointer)
         except (KeyError, ValueError):  # a pointer from the command line may be invalid
             raise _unresolved(reference, "the artifact has no value at that pointer") from None
 
 
 class Unavailable(Struct, frozen=True):
-    """The reason that a producer's outputs cannot be read."""
+    """The reason that a producer's outputs cannot be read.
+
+    The flags describe a producer in another environment, and at most one is true. `reason` and `fix` may be a
+    `Sentence` or `Clauses`, which are strings that keep their parts so that reports can reword them.
+    """
 
     reason: str
     warnings: tuple[Diagnostic, ...] = ()
@@ -105,11 +116,11 @@ class Unavailable(Struct, frozen=True):
     is_lasting: bool = False
     """Whether no reconcile of the producer's environment, as it is declared now, makes it readable."""
     is_selected: bool = False
-    """Whether this invocation deploys or plans the producer's environment too."""
+    """Whether this invocation deploys or plans the producer's environment too, and found an obstacle to this unit."""
 
     @classmethod
     def until_run(cls, producer: str, why: str) -> "Unavailable":
-        """Describe a producer that has yet to run."""
+        """Describe a producer in the consumer's own environment that has yet to run."""
         return cls(Clauses(Awaited(producer, why)))
 
 
@@ -140,8 +151,8 @@ def recorded_producer_receipt(
     """Return a unit's readable receipt, based only on its environment's recorded state.
 
     The receipt must match the desired document and have no later condition. A held unit's receipt is always readable,
-    because it describes the deployed resources. So does that of a removed unit until its teardown is requested or
-    starts, which lets an environment that still uses the unit deploy.
+    because it describes the deployed resources. A removed unit's receipt stays readable until its teardown is requested
+    or starts, so that an environment that still uses the unit can deploy.
     """
     receipt = observed.receipt if observed else None
     if desired is None or desired.unit.uid is None:
@@ -153,11 +164,13 @@ def recorded_producer_receipt(
         is_teardown_requested_or_started = is_permitted(desired)
         if is_teardown_requested_or_started:
             return Unavailable(f"{address} is being deleted")
-        # A later execution may have changed the resources that the receipt describes.
+        # A later execution may have changed the resources that the receipt describes. A teardown's condition is
+        # ignored, because earlier releases also recorded one for a teardown that had not started.
         condition = without_teardown_condition(observed).condition
         if condition is not None:
             return Unavailable(f"{address} is {condition.state}: {condition.reason}")
-        # A consumer must not run with outputs that the producer's next execution replaces.
+        # A consumer must not run with outputs that the producer's next execution replaces. That execution is due if
+        # the inputs have changed, or if an "attempt" has started since the receipt without succeeding.
         awaits_change = desired.lifecycle is LifecycleState.ACTIVE and receipt.execution_key != desired.execution_key
         if awaits_change or has_attempt(desired, observed):
             return Unavailable(
@@ -171,14 +184,16 @@ def recorded_producer_receipt(
         environment=address.environment,
         observed_commit=observed_commit,
     )
+    # Attestations of an earlier receipt do not count.
     receipt_attestations = document_for(attestations, receipt_subject(observed))
     return ProducerReceipt(receipt, provenance, artifact, receipt_attestations, declared=declared_names(desired.spec))
 
 
 def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:
-    """Return a unit's dependencies, with the runs of those in other environments that can be read now.
+    """Return the dependencies whose executions outdate a unit's tests, with the run IDs of those in other environments.
 
-    An inferred one outdates tests only by running the unit again. Merely finding it, as after an upgrade, must not.
+    *Inferred* dependencies are left out. The unit does not declare these, but nyl has found that it reads their
+    resources. Finding a new one, as after an upgrade, must not outdate a test. Its changes run the unit again anyway.
     """
     inferred = unit.rendered.inferred
     runs: dict[str, str] = {}
@@ -222,6 +237,7 @@ class ForeignProducers(Struct, dict=True):
         self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
+        # The record's own current and former names come first, and then the `movedFrom` of the declared units.
         matched = recorded.find(address.unit, self._source)
         stored = matched or self._name_in_rename(recorded, address.unit)
         document = recorded.state.desired.get(stored)
@@ -229,6 +245,7 @@ class ForeignProducers(Struct, dict=True):
             moved = self._follow_move(recorded, address.unit)
             if moved is not None:
                 return moved
+        # This invocation's outcome may list a renamed unit under either name.
         obstacle = outcome.obstacle(matched or address.unit) or outcome.obstacle(stored)
         if obstacle is not None:
             # A removed unit waits for its teardown, which says nothing about its receipt.
@@ -257,12 +274,12 @@ class ForeignProducers(Struct, dict=True):
         return None
 
     def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
-        """Read a producer that the consumer's source places in the environment that it has since left."""
+        """Read a producer that was moved to another environment after the consumer's commit, or return None."""
         refs = SourceRemote(self.states.workspace).refs
         for former in reversed(former_units(recorded.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
-            # A source that contains the move does not mean the moved unit by its old address.
+            # If the consumer's commit contains the move, its old address no longer refers to the moved unit.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
@@ -287,6 +304,7 @@ class ForeignProducers(Struct, dict=True):
 
     @cached_property
     def _source(self) -> Source:
+        """The consumer's source. Its `commit` has the files, and `tip` the history. They differ with --worktree."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
@@ -372,7 +390,7 @@ class ForeignProducers(Struct, dict=True):
         return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
 
     def _name_in_rename(self, recorded: RecordedNames, unit: str) -> str:
-        """Return a producer's stored name if only its declaration links it with the name that the consumer uses."""
+        """Find a producer's stored name through the declared units' `movedFrom`. Without a match, return `unit`."""
         state = recorded.state
         if not state.desired:
             return unit
@@ -418,7 +436,7 @@ class ForeignProducers(Struct, dict=True):
         return True
 
     def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
-        """Return whether an environment's source has removed an unrecorded unit, rather than not added it yet."""
+        """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
         if recorded.state.environment_record is None:
             return False
         upcoming = self._upcoming(recorded.state.environment)
@@ -426,7 +444,8 @@ class ForeignProducers(Struct, dict=True):
             return False
         if any(unit in (each.name, *each.former_names) for each in upcoming.rendering.units.values()):
             return False
-        # Only the consumer's source declares the unit. If their merge base did too, the producer's side removed it.
+        # The commit that the producer's environment deploys next lacks the unit. If its merge base with the
+        # consumer's commit declares the unit, it was removed since.
         with suppress(NylError):
             refs = SourceRemote(self.states.workspace).refs
             base = fetch_merge_base(refs, self._source.tip, upcoming.source.commit)

@@ -1,18 +1,25 @@
 """Resolve each unit's references, compute its execution key and decide whether it runs.
 
-Suppose that `web` reads an output of `db`. `web` is blocked until `db` has a current receipt, and the attestations that
-`web` requires have passed. The output then enters the execution key of `web`, so a new value runs `web` again.
+Suppose that `web` reads an output of `db`. `web` is blocked until `db` is *readable*: it has a receipt, and is current
+or held. The attestations that `web` requires must have passed too. The output is then included in the execution key of
+`web`, so a new value runs `web` again.
 
 Start at `Resolver._resolve`. It gathers the facts, and `engine/rules/decision.py` decides. A unit whose producers are
 readable passes through four steps:
 
-1. `_evaluate` computes its execution key.
+1. `_evaluate` computes its execution key. This is slow if the unit has a *fingerprint*, a command whose output is part
+   of the key, or if its driver *completes* the spec, for example by rendering manifests.
 2. `_compare_with_state` makes it ready if that key differs from its receipt's, if its last execution may be retried,
    if a dependency with `rerun: true` has run since, or for a rotated secret. An execution that may not be retried stops
    it, whatever the key.
-3. `_resolve_forward_only` skips it if it is forward-only and the source commit has an older version.
+3. `_resolve_forward_only` skips it if it is *forward-only* (`forwardOnly: true`) and the source commit has an older
+   version. This keeps a rollback from running an old migration against a newer database.
 4. `_permit` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated test. It makes
    the unit wait if the execution needs an approval.
+
+The records come from the *ledger*: the state that the run read, with its own results on top. Resolving changes it in
+three ways. It notes each unit's dependencies, clears a failure whose change was reverted, and calls `ledger.settle`,
+which imports the unit's result from a dead run. The import uses the unit's key to detect an outdated result.
 
 A plan cannot wait for `db`. It passes the expected output to `keyed` and `foresee`, which apply the same rules.
 """
@@ -84,7 +91,7 @@ ForeignProducer = Callable[[UnitAddress], ProducerReceipt | Unavailable]
 
 
 Reviewer = Callable[[CheckedUnit, str, Mapping[str, Any]], ReviewDecision]
-"""Reviews a unit that is about to run, given its execution key and the values of its references."""
+"""Checks a unit against the run's limits, such as a reviewed plan, given its key and the values of its references."""
 
 IsOlder = Callable[[str, str], bool | None]
 """Returns whether the source has an older version of a unit than a recorded commit, or None if that is unknown."""
@@ -117,7 +124,7 @@ class Resolution(Struct, frozen=True):
     error: NylError | None = None
     """Set if resolution failed, for example because a referenced value is missing from the receipt."""
     producers: _Producers = {}
-    """All producers, unless the unit cannot be resolved for another reason."""
+    """Each producer's receipt, or why it is unavailable. May be empty if something else stops the unit."""
     references: Mapping[str, Any] = {}
     """The values of the unit's references, by pointer."""
     kept_commit: str | None = None
@@ -170,7 +177,7 @@ class KeyedInputs(Struct, frozen=True):
 
 
 class _Evaluation(Struct, frozen=True):
-    """A unit's execution key and what it was computed from. It has no key if a fingerprint or render was skipped."""
+    """A unit's execution key and what it was computed from. It has no key if a slow step was skipped."""
 
     recovery: RecoveryPolicy
     key: str | None = None
@@ -182,7 +189,11 @@ class _Evaluation(Struct, frozen=True):
 
 
 class Resolver:
-    """Maintains the resolutions of an environment's units as new receipts arrive."""
+    """Maintains the resolutions of an environment's units as new receipts arrive.
+
+    While units run, `advance` resolves only those that a result unblocks. `renew` resolves some units and all of
+    their dependents. `rebase` resolves every unit, after the state has been read again.
+    """
 
     def __init__(
         self,
@@ -251,7 +262,7 @@ class Resolver:
         return self._with_status(DecisionStatus.READY, only, inspecting=False)
 
     def inspectable(self, only: frozenset[str] | None) -> list[str]:
-        """Like `ready`, for uncertain units that can be inspected now."""
+        """Like `ready`, for uncertain units whose driver can now inspect what the interrupted execution did."""
         return self._with_status(DecisionStatus.READY, only, inspecting=True)
 
     def awaiting(self, only: frozenset[str] | None) -> list[str]:
@@ -289,7 +300,7 @@ class Resolver:
 
         For example, when `db` has succeeded, `web` may turn out to be current, which unblocks its consumers in turn.
 
-        Returns the new decisions, and an evaluation for each consumer that must run a fingerprint or render first.
+        Returns the new decisions, and an evaluation for each consumer that must run a fingerprint or complete its spec.
         Run the evaluation on any thread, then advance that consumer.
         """
         decisions: dict[str, Decision] = {}
@@ -326,12 +337,19 @@ class Resolver:
         recorded = self.ledger.desired_of(unit.name)
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
-        # Earlier releases left derived dependencies out of the key. An upgrade alone must not run the unit again.
+
+        # "Derived" dependencies come from the unit's files, such as Terragrunt's `dependency` blocks. Keys of earlier
+        # releases lack them. Such a key stays valid until they run again, so that an upgrade alone runs nothing.
         derived = (address.seen_from(environment) for address in unit.rendered.derived)
         unchanged = [receipts[address] for address in derived if address in receipts and address not in running]
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, unchanged)
+
+        # A dependency can run again with the same key, as for a drift repair. Its run ID is therefore stored with the
+        # inputs, outside the key, and `_decide` compares it with the one in the unit's receipt.
         inputs = with_dependency_runs(inputs, spec, lambda address: receipts.get(address.seen_from(environment)))
+        # This is the receipt's key if only unused files or `sensitive` marks differ.
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
+        # Run IDs are also stored for "followed" producers, whose resources the unit reads, as through a remote state.
         followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
         return KeyedInputs(key, spec, with_followed_runs(inputs, key, receipt, followed))
 
@@ -346,7 +364,7 @@ class Resolver:
         resolution = Resolution(decision, keyed.key, keyed.spec, keyed.inputs)
         forward_only = self._resolve_forward_only(unit, resolution)
         if forward_only is None:
-            # The review is left out, because it could run a fingerprint, and the survey's checkouts are closed.
+            # The review is left out, because it could run a fingerprint, and the plan has closed its checkouts.
             candidate = self._candidate(unit, keyed.key, keyed.spec, decision)
             return replace(resolution, decision=permit(candidate, self._rules))
         if forward_only.key is None:
@@ -375,7 +393,10 @@ class Resolver:
         return self._incarnation_conflict(unit) is None
 
     def _evaluate_ahead(self, unit: CheckedUnit, producers: _Producers) -> None:
-        """Store the slow parts of a resolution. They stay valid until `rebase`, because readable units do not run."""
+        """Store the slow parts of a resolution.
+
+        They stay valid until `rebase`, because the producers are readable, and so will not run and change their values.
+        """
         evaluation = self._evaluate(unit, producers)
         self._evaluated[unit.name] = evaluation
         if isinstance(evaluation, NylError) or evaluation.key is None:
@@ -437,7 +458,7 @@ class Resolver:
         return Resolution(decision, producers=producers)
 
     def _skip_without_values(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
-        """Skip a forward-only unit whose key is unknown. Return None if the unit is not skipped."""
+        """Apply `_resolve_forward_only` to a unit whose key is unknown. Return None if the unit is not skipped."""
         commit = self._forward_only_commit(unit)
         if commit is None or not self._goes_back(unit.name, commit, key=None):
             return None
@@ -447,11 +468,12 @@ class Resolver:
             waiting = self._resolve_waiting(unit, own, _why_unavailable(own))
             return replace(waiting, kept_commit=commit)
         self.ledger.settle(unit.name, key=None)
+        # This stands in for the result of `_compare_with_state`, which needs the values.
         without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=own)
         return self._resolve_forward_only(unit, without_key)
 
     def _forward_only_commit(self, unit: CheckedUnit) -> str | None:
-        """Return the commit before which a unit must not run. --reapply overrides `forwardOnly`."""
+        """Return the commit of a forward-only unit's receipt. Return None for any other unit, and with --reapply."""
         if unit.name in self._rules.reapplied:
             return None
         recorded = self.ledger.desired_of(unit.name)
@@ -485,7 +507,11 @@ class Resolver:
         return False
 
     def _resolve_forward_only(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
-        """Keep an old migration from running against a newer database. Return None if the unit may run."""
+        """Override a forward-only unit's resolution if necessary. Return None if `resolution` stands.
+
+        If the source has an older version, the unit is skipped and keeps its receipt. If that is unknown, a unit that
+        would run is blocked.
+        """
         commit = self._forward_only_commit(unit)
         if commit is None:
             return None
@@ -514,7 +540,7 @@ class Resolver:
         )
 
     def _is_up_to_date(self, unit: CheckedUnit, resolution: Resolution) -> bool:
-        """Return whether a run would neither start a unit nor rewrite its record, which has its commit."""
+        """Return whether a run would neither start a unit, nor replace the commit in its record with the source's."""
         observed = self.ledger.observed_of(unit.name)
         if resolution.status is not DecisionStatus.CURRENT or observed is None or observed.condition is not None:
             return False
@@ -547,19 +573,20 @@ class Resolver:
         return replace(resolution, decision=permit(reviewed, self._rules))
 
     def _candidate(self, unit: CheckedUnit, key: str, spec: Mapping[str, Any], decision: Decision) -> Candidate:
+        """Gather the facts from which `permit` decides whether a unit runs, and whether it needs an approval."""
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
         return Candidate(
             unit.name,
             key,
             decision,
-            safe=recovery_policy(unit, spec) is RecoveryPolicy.CONVERGE,
+            safe=recovery_policy(unit, spec) is RecoveryPolicy.CONVERGE,  # safe to run again
             drift=drift_of(observed, self.ledger.snapshot),
             keyed=receipt is not None and receipt.execution_key == key,
             fresh=receipt is not None and receipt.run == self._rules.run,
             policy=unit.rendered.approval,
-            replanned=self.ledger.replanned.get(unit.name),
-            repair=repair_of(observed),
+            replanned=self.ledger.replanned.get(unit.name),  # a change digest other than the approved one
+            repair=repair_of(observed),  # a `nyl exec` since the last execution
             has_plan=unit.reports_digest,
         )
 
@@ -582,18 +609,23 @@ class Resolver:
         return replace(resolution, decision=permit(ready, self._rules))
 
     def _due_retest(self, unit: CheckedUnit, *, is_unattended: bool) -> Retest | None:
-        """Return the test that a unit has to repeat because a dependency ran after it, or None."""
+        """Return how a unit renews its attestations because a dependency ran after its test, or None.
+
+        Some drivers can *recheck*: report a new result without an execution. Otherwise, the unit has to run again,
+        which it does only if it `is_unattended`, and so needs no approval.
+        """
         spec = unit.rendered.spec
         declared_attestations = declared_names(spec)
         if not declared_attestations:
             return None
-        # A check may report no result, and must not then be due again in the same run.
+        # A recheck may report no result, and must not then be due again in the same run.
         if unit.name in self.ledger.rechecked:
             return None
         method = retest_method(spec, is_unattended=is_unattended, can_recheck=unit.can_recheck)
         attestations = self.ledger.attestations
         dependency = outdating_dependency(spec, attestations.of(unit.name))
-        # An execution only repeats a test that had a result. A check has no effects, so it needs no old result.
+        # An execution only repeats a test that had a result. A recheck has no effects, so it needs no old result,
+        # but there must be an attestation that the driver reports. Only a person repeats an external test.
         checks_without_result = method is RetestMethod.RECHECK and dependency is None
         if checks_without_result and declared_names(spec, external=False):
             dependency = attestations.later_dependency(unit.name)
@@ -720,7 +752,7 @@ class Resolver:
         if completion.fingerprint is not None:
             inputs = replace(inputs, fingerprint=completion.fingerprint)
 
-        # A dependency with `rerun: true` enters the key, so that its change runs this unit again.
+        # A dependency with `rerun: true` is included in the key, so that its change runs this unit again.
         spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
         receipts = {address: each.receipt for address, each in producers.items() if isinstance(each, ProducerReceipt)}
         result = self.keyed(unit, spec, inputs, receipts)
@@ -737,7 +769,8 @@ class Resolver:
             found[address] = self._attested_producer(unit, address, found[address])
         for address in unit.rendered.inferred:
             producer = found[address]
-            # The unit's tool reads the resource itself, so it needs no receipt. It runs again after the next one.
+            # An "inferred" producer is not declared: the unit's tool reads its resources itself, and needs no receipt.
+            # The unit waits only if this command deploys that producer, and otherwise runs again after a later one has.
             if isinstance(producer, Unavailable) and not self._will_deploy(address, producer):
                 del found[address]
         return found
@@ -805,7 +838,7 @@ def _unavailable(producers: _Producers) -> list[Unavailable]:
 
 
 def _has_unmet_attestation(producer: Unavailable) -> bool:
-    # Of the producers with warnings, only those with an unmet attestation have no fix of their own.
+    # Warnings have two origins: `_with_warning` builds one from `fix`, and `_require_attestations` leaves `fix` empty.
     return bool(producer.warnings) and not producer.fix
 
 
