@@ -48,7 +48,7 @@ def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress
         required = required_producers(prepared)
         producers |= required
         changed.update(UnitAddress(unit, name) for unit in _changed_units(invocation, prepared, base))
-        if not _is_uninitialized(invocation, prepared):
+        if _may_have_state(invocation, prepared):
             with_state.update(required)
     return frozenset(producers.keys() - units_to_plan(producers, changed, always=with_state))
 
@@ -108,30 +108,33 @@ def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUn
     return replace(unit, rendered=rendered, needs=unit.needs.difference(omitted))
 
 
-def _is_uninitialized(invocation: Invocation, prepared: PreparedEnvironment) -> bool:
+def _may_have_state(invocation: Invocation, prepared: PreparedEnvironment) -> bool:
     try:
         invocation.states.store(prepared.environment).read(cached=True)
     except NylError as error:
-        return isinstance(error, NotInitialized)
-    return False
+        return not isinstance(error, NotInitialized)
+    return True
 
 
 def _setup_differs(workspace: Workspace, base: str) -> bool:
     proposal = proposed_commit(workspace)
     if proposal is None or not SourceRemote(workspace).has_commit(base):
         return True
-    running = workspace.environ.get("GITHUB_WORKFLOW_REF", "")
+    running_workflow = workspace.environ.get("GITHUB_WORKFLOW_REF", "")
     paths = {workspace.config.file}
     for commit in (base, proposal):
-        paths |= nyl_workflow_paths(github_files(workspace.tree_at(commit)), running)
-    objects = workspace.objects
-    return any(objects.resolve(f"{base}:{path}", "") != objects.resolve(f"{proposal}:{path}", "") for path in paths)
+        paths |= nyl_workflow_paths(github_files(workspace.tree_at(commit)), running_workflow)
+
+    def object_id(commit: str, path: str) -> str | None:
+        return workspace.objects.resolve(f"{commit}:{path}", peel="")
+
+    return any(object_id(base, path) != object_id(proposal, path) for path in paths)
 
 
 def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) -> Collection[str]:
     """Return the units whose plan or policy results may differ from those at `base`."""
     try:
-        old = _base_version(invocation, new, base)
+        old = _environment_at_base(invocation, new, base)
         if old is None:
             return new.order
         changed = changed_declarations(old, new)
@@ -146,7 +149,7 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
     return changed
 
 
-def _base_version(invocation: Invocation, new: PreparedEnvironment, base: str) -> PreparedEnvironment | None:
+def _environment_at_base(invocation: Invocation, new: PreparedEnvironment, base: str) -> PreparedEnvironment | None:
     """Return an environment as the base deploys it, or None if it is new or differs for all units. Raises NylError."""
     workspace = invocation.workspace
     before = workspace.project_at(base).environments.get(new.name)
@@ -185,6 +188,6 @@ def _fingerprint_may_differ(
     if unit.references or unit.promotions:
         return True  # it can be evaluated only after its producers' plans
     try:
-        return fingerprint_of(invocation, old, name, {}) != fingerprint_of(invocation, new, name, {})
+        return fingerprint_of(invocation, old, name, values={}) != fingerprint_of(invocation, new, name, values={})
     except NylError:
         return True

@@ -60,15 +60,16 @@ def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection
         base = remote.tips(ref).get(ref)
         if not base or not remote.has_commit(base):
             return new.order
-        if new.name in workspace.project_at(base).environments:
-            old = prepare_at_commit(workspace, invocation.sources, new.name, base)
-            return changed_declarations(old, new)
+        if new.name not in workspace.project_at(base).environments:
+            return new.order
+        old = prepare_at_commit(workspace, invocation.sources, new.name, base)
+        return changed_declarations(old, new)
     return new.order
 
 
 def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
     """Return the units of `new` that are added, or whose spec, labels or files differ."""
-    return {name for name in new.units if _declaration(old, name) != _declaration(new, name)}
+    return {name for name in new.units if _whole_declaration(old, name) != _whole_declaration(new, name)}
 
 
 def unit_inputs(prepared: PreparedEnvironment, name: str) -> object:
@@ -100,12 +101,12 @@ def fingerprint_of(
 ) -> object:
     """Identify a unit's fingerprint or rendered manifests, given its references' values. Raises NylError."""
     with invocation.open_slots() as slots:
-        own = own_inputs(invocation, prepared, slots, Promotions())
-        spec, inputs = own.evaluate(prepared.units[name], values)
+        evaluator = own_inputs(invocation, prepared, slots, Promotions())
+        spec, inputs = evaluator.evaluate(prepared.units[name], values)
     return spec, inputs.fingerprint
 
 
-def _declaration(prepared: PreparedEnvironment, name: str) -> object:
+def _whole_declaration(prepared: PreparedEnvironment, name: str) -> object:
     """Include the fields outside the execution key, because `lockfile` or a label, say, can make a plan fail."""
     unit = prepared.units.get(name)
     if unit is None:

@@ -39,11 +39,11 @@ class _BaseWarnings:
         self._workspace = invocation.workspace
         self._base = base
         self._prepare = prepare
-        self._proposal = proposed_commit(self._workspace)
+        self._pull_request_commit = proposed_commit(self._workspace)
         self._sections = {section.environment: section for section in report.environments}
         self._has_base = cache(lambda: SourceRemote(self._workspace).has_commit(base))
-        self._version = cache(self._find_version)
-        self._standing = cache(self._find_standing)
+        self._environment_at_base = cache(self._find_environment_at_base)
+        self._state_warnings = cache(self._find_state_warnings)
 
     def marked(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         """Set `on_base` for each warning among the diagnostics."""
@@ -69,7 +69,7 @@ class _BaseWarnings:
                 return not changed_secrets(workspace, name, base)
             case Code.SECRET_MISSING | Code.SECRET_UNENCRYPTED:
                 # The file comes from the base branch, even if the units come from a promoted commit.
-                prepared = self._version(name)
+                prepared = self._environment_at_base(name)
                 return prepared is not None and warning in prepared_sops_warnings(workspace, prepared, base)
             case Code.PROMOTION_UNUSED:
                 return _is_among(warning, unused_path_warnings(workspace.project_at(base), name))
@@ -82,27 +82,28 @@ class _BaseWarnings:
                 return False  # the base lacks the hotfix too, but this merge starts the run that removes it
             case Code.ENVIRONMENT_UNKNOWN:
                 return name not in workspace.project_at(base).environments
-        prepared = self._version(name)
+        prepared = self._environment_at_base(name)
         if prepared is None:
             return False
         # The notices need no state, so they come first.
-        return _is_among(warning, prepared.notices) or _is_among(warning, self._standing(name))
+        return _is_among(warning, prepared.notices) or _is_among(warning, self._state_warnings(name))
 
-    def _find_version(self, environment: str) -> PreparedEnvironment | None:
+    def _find_environment_at_base(self, environment: str) -> PreparedEnvironment | None:
         """Return an environment as the base branch deploys it."""
         section = self._sections.get(environment)
         if section is None or section.source is None:
             return None
         # An environment that is pinned or promoted deploys the same commit before and after the merge.
-        source = self._base if section.source == self._proposal else section.source
+        follows_branch = section.source == self._pull_request_commit
+        commit = self._base if follows_branch else section.source
         with suppress(NylError):
             if environment in self._workspace.project_at(self._base).environments:
-                return self._prepare(environment, source)
+                return self._prepare(environment, commit)
         return None
 
-    def _find_standing(self, environment: str) -> tuple[Diagnostic, ...]:
+    def _find_state_warnings(self, environment: str) -> tuple[Diagnostic, ...]:
         """Return the warnings that follow from the base branch and the state. This runs no fingerprint."""
-        prepared = self._version(environment)
+        prepared = self._environment_at_base(environment)
         section = self._sections[environment]
         if prepared is None or section.is_new:
             return ()
@@ -113,7 +114,7 @@ class _BaseWarnings:
                 *standing_warnings(prepared, survey.resolutions, survey.ledger, section.units),
                 *prepared.upgrade_warnings(prepared.units, snapshot),
                 *survey.warnings,
-                *survey.errors(None),
+                *survey.errors(only=None),
             )
         return ()
 

@@ -40,7 +40,7 @@ class _Origin(Enum):
     UNKNOWN = auto()
 
 
-class _Versions(NamedTuple):
+class _Sides(NamedTuple):
     """An environment as the base branch deploys it, and as the pull request does."""
 
     old: PreparedEnvironment
@@ -70,7 +70,8 @@ def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: s
     if proposal is None or section.source != proposal:
         return section
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
-    if has_own_work or not (section.state_changes or section.is_new):
+    may_change_state = section.state_changes or section.is_new
+    if has_own_work or not may_change_state:
         return section
     name = section.environment
     with suppress(NylError):
@@ -98,18 +99,19 @@ class _Comparison:
         self._workspace = invocation.workspace
         self._base = base
         self._prepare = prepare
-        self._sources = {section.environment: section.source for section in report.environments}
+        self._planned_commits = {section.environment: section.source for section in report.environments}
         self._stateless = {section.environment for section in report.environments if section.is_new}
-        self._working = {
+        deployed_by_merge = [section for section in report.environments if not section.awaits_promotion]
+        self._rows_with_work = {
             UnitAddress(row.unit, section.environment): row
-            for section in report.environments
+            for section in deployed_by_merge
             for row in section.units
-            if _has_work(row) and not section.awaits_promotion
+            if _has_work(row)
         }
         # The plan lists producers first, so a consumer finds their results here.
         self._origin = cache(self._find_origin)
         self._common_origin = cache(self._find_common_origin)
-        self._versions = cache(self._find_versions)
+        self._sides = cache(self._find_sides)
         self._rotated = cache(self._find_rotated)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
@@ -118,8 +120,9 @@ class _Comparison:
         if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
         name = section.environment
-        if self._common_origin(name) is None:
-            section = replace(section, base_source=self._versions(name).old.source.commit)
+        compares_each_unit = self._common_origin(name) is None
+        if compares_each_unit:
+            section = replace(section, base_source=self._sides(name).old.source.commit)
         units = []
         for row in section.units:
             if _has_work(row):
@@ -133,28 +136,28 @@ class _Comparison:
         environment = str(address.environment)
         if common := self._common_origin(environment):
             return common
-        old, new = self._versions(environment)
-        row = self._working[address]
+        old, new = self._sides(environment)
+        row = self._rows_with_work[address]
         is_edited = unit_inputs(old, row.unit) != unit_inputs(new, row.unit)
         if is_edited or row.unit in self._rotated(environment):
             return _Origin.PULL_REQUEST
         # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
         if row.unit not in new.units or row.verdict is Action.TEARDOWN:
             return _Origin.BASE
-        origins = {self._origin(producer) for producer in self._changing_producers(new, row)}
-        if _Origin.PULL_REQUEST in origins:
+        producer_origins = {self._origin(producer) for producer in self._changing_producers(new, row)}
+        if _Origin.PULL_REQUEST in producer_origins:
             return _Origin.PULL_REQUEST
-        own = self._fingerprint_origin(old, new, row)
-        if own is _Origin.BASE and _Origin.UNKNOWN in origins:
+        fingerprint_origin = self._fingerprint_origin(old, new, row)
+        if fingerprint_origin is _Origin.BASE and _Origin.UNKNOWN in producer_origins:
             return _Origin.UNKNOWN
-        return own
+        return fingerprint_origin
 
     def _find_common_origin(self, environment: str) -> _Origin | None:
         """Return the origin of all work in an environment, or None if its units can be compared one by one."""
         try:
             origin = self._compare_environment(environment)
             if origin is None:
-                self._versions(environment)  # Units can be compared only if both versions are valid.
+                self._sides(environment)  # Units can be compared only if both versions are valid.
         except NylError as error:
             adds_project = error.diagnostic.code is Code.PROJECT_MISSING
             return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
@@ -163,7 +166,7 @@ class _Comparison:
     def _compare_environment(self, environment: str) -> _Origin | None:
         """Return the origin that follows from the Environment's own declaration, if any. Raises NylError."""
         workspace = self._workspace
-        commit = self._sources[environment]
+        commit = self._planned_commits[environment]
         if commit is None or not SourceRemote(workspace).has_commit(self._base):
             return _Origin.UNKNOWN
         before = workspace.project_at(self._base).environments.get(environment)
@@ -179,10 +182,10 @@ class _Comparison:
             return _Origin.UNKNOWN
         return None
 
-    def _find_versions(self, environment: str) -> _Versions:
-        commit = str(self._sources[environment])
+    def _find_sides(self, environment: str) -> _Sides:
+        commit = str(self._planned_commits[environment])
         base_commit = self._base_commit(environment, commit)
-        return _Versions(self._prepare(environment, base_commit), self._prepare(environment, commit))
+        return _Sides(self._prepare(environment, base_commit), self._prepare(environment, commit))
 
     def _base_commit(self, environment: str, planned: str) -> str:
         """Return the commit that the base branch deploys to an environment, instead of the `planned` one."""
@@ -198,10 +201,10 @@ class _Comparison:
         """Return the units that run because the pull request changes their secrets, or sets `secrets.redeploy`."""
         workspace = self._workspace
         if environment in self._stateless:  # no receipt shows the rotation
-            prepared = self._prepare(environment, str(self._sources[environment]))
+            prepared = self._prepare(environment, str(self._planned_commits[environment]))
             return units_with_changed_secrets(workspace, prepared, self._base)
-        working = (row for address, row in self._working.items() if address.environment == environment)
-        rows = [row for row in working if row.rotated_secrets]
+        with_work = (row for address, row in self._rows_with_work.items() if address.environment == environment)
+        rows = [row for row in with_work if row.rotated_secrets]
         if not rows:
             return set()
         if not workspace.config_at(self._base).secrets.redeploy:
@@ -215,7 +218,7 @@ class _Comparison:
         unrelated = row.forecast.independent_of if row.forecast else frozenset()
         for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
             address = UnitAddress(producer.unit, producer.environment or prepared.name)
-            if address in self._working and address not in unrelated:
+            if address in self._rows_with_work and address not in unrelated:
                 yield address
 
     def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:

@@ -27,9 +27,9 @@ if TYPE_CHECKING:  # an empty plan does not import the executor
 
 _NEEDS_MOCKS = Failed(
     FailureCategory.EXECUTION,
-    True,
-    "it needs `mock_outputs`, which nyl never applies, and no dependency will add an output; correct the output's "
-    "name, or move the value to `inputs`",
+    retryable=True,
+    message="it needs `mock_outputs`, which nyl never applies, and no dependency will add an output; correct the "
+    "output's name, or move the value to `inputs`",
 )
 
 
@@ -49,7 +49,9 @@ class ModuleChecks:
         if uses_mocks and is_deployed and not self._inputs_may_change(unit):
             self._mocked.add(unit.name)
 
-    def unplanned(self, rows: Iterable[UnitReport], failures: Mapping[str, Failed]) -> dict[str, Failed | None]:
+    def without_usable_plan(
+        self, rows: Iterable[UnitReport], failures: Mapping[str, Failed]
+    ) -> dict[str, Failed | None]:
         """Return the units without a usable plan, each with its failure, or None if no plan was attempted."""
         unplanned: dict[str, Failed | None] = {}
         for row in rows:
@@ -69,15 +71,19 @@ class ModuleChecks:
         prepared = self._survey.prepared
         edited = edited_units(executor.invocation, prepared)
         errors = {}
-        undecided = []
+        to_validate = []
         for name, failed in unplanned.items():
             may_change = self._inputs_may_change(prepared.units[name])
             check = error_check(failed, is_edited=name in edited, inputs_may_change=may_change)
             if check is ErrorCheck.VALIDATE:
-                undecided.append(name)
+                to_validate.append(name)
             elif check is ErrorCheck.FAIL and failed is not None:
                 errors[name] = failed
-        results = yield from executor.in_parallel(lambda name, own: partial(_validate, own, prepared, name), undecided)
+
+        def task_of(name: str, task_executor: "UnitExecutor") -> Callable[[], Failed | None]:
+            return partial(_validate, task_executor, prepared, name)
+
+        results = yield from executor.in_parallel(task_of, to_validate)
         return errors | {name: error for name, error in results.items() if error is not None}
 
     def _is_blocked_module(self, row: UnitReport) -> bool:
@@ -99,7 +105,8 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
         return None
     spec = _without_unknown_values(unit)
     generates_files = bool(spec.get("prepare") or spec.get("terragrunt"))
-    if generates_files and spec.get("env") != unit.rendered.spec.get("env"):
+    lacks_environment_variable = spec.get("env") != unit.rendered.spec.get("env")
+    if generates_files and lacks_environment_variable:
         return None  # Without one of its environment variables, it could generate an invalid module.
     workspace.progress(executor.environment, f"validating {name}")
     error: Failed | None = None
@@ -118,9 +125,10 @@ def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
     """Omit each variable that contains a reference. The rest of its value could have the wrong type."""
     spec = unit.rendered.spec
     unresolved = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
-    unknown = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
-    for field in unknown.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
-        entries = {} if field in unresolved else pointers.get(spec, field)
-        known = {name: value for name, value in entries.items() if pointers.join(field, name) not in unknown}
+    incomplete = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
+    for field in incomplete.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
+        is_one_reference = field in unresolved
+        entries = {} if is_one_reference else pointers.get(spec, field)
+        known = {name: value for name, value in entries.items() if pointers.join(field, name) not in incomplete}
         spec = pointers.replace(spec, field, known)
     return spec

@@ -33,7 +33,7 @@ def with_pending_destructions(workspace: Workspace, report: Report, base: str, c
     """Set `pending` for the units of a report that `with_base_work` has compared with commit `base`."""
     # Without a state, nothing waits.
     compared = [section for section in report.environments if section.base_source and not section.is_new]
-    if not any(_loses_data(row) for section in compared for row in section.units):
+    if not any(_has_own_data_loss(row) for section in compared for row in section.units):
         return report
     invocation = Invocation.unrendered(workspace, concurrency=concurrency)
     with closing(invocation.sources), suppress(NylError):
@@ -55,8 +55,9 @@ def shared_destructions(
     masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
     shared = []
     for change in lost_resources(proposed):
-        candidates = unmatched if change.address in moved or MASK in change.address else unmatched & masked_at_base
-        if change in waiting or _type_and_action(change) in candidates:
+        type_and_action = _type_and_action(change)
+        may_have_other_address = change.address in moved or MASK in change.address or type_and_action in masked_at_base
+        if change in waiting or (may_have_other_address and type_and_action in unmatched):
             shared.append(change)
     return tuple(shared)
 
@@ -65,7 +66,7 @@ def _type_and_action(change: ResourceChange) -> tuple[str, ResourceAction]:
     return resource_type(change.address), change.action
 
 
-def _loses_data(row: UnitReport) -> bool:
+def _has_own_data_loss(row: UnitReport) -> bool:
     """Return whether the pull request changes a unit, and a rollback would stop its plan."""
     if row.on_base or row.is_uncompared or row.verdict is Action.TEARDOWN:
         return False
@@ -75,33 +76,33 @@ def _loses_data(row: UnitReport) -> bool:
 def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport], base: str) -> _Plans:
     """Return the base's plan for each unit that loses data, by its address in the pull request. Raises NylError."""
     workspace = invocation.workspace
-    versions = {}
+    at_base = {}
     old_addresses = {}
     for section in sections:
         name = section.environment
         old = prepare_at_commit(workspace, invocation.sources, name, str(section.base_source))
-        versions[name] = old
+        at_base[name] = old
         # The base's plan would get the pull request's secrets, and appear to cause their effect.
         plannable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
-        for row in filter(_loses_data, section.units):
+        for row in filter(_has_own_data_loss, section.units):
             if row.unit in plannable:
                 old_addresses[UnitAddress(row.unit, name)] = UnitAddress(row.unit, name)
             elif row.moved_from is not None and row.moved_from in plannable:
                 old_addresses[UnitAddress(row.unit, name)] = UnitAddress(row.moved_from, name)
-    plans = _plan_with_producers(invocation, versions, set(old_addresses.values()))
+    plans = _plan_with_producers(invocation, at_base, set(old_addresses.values()))
     return {new: plans[old] for new, old in old_addresses.items() if old in plans}
 
 
 def _plan_with_producers(
-    invocation: Invocation, versions: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
+    invocation: Invocation, at_base: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
 ) -> _Plans:
     """Plan those units that may run, with their producers, whose pending work can cause a destruction."""
     producers: dict[UnitAddress, Set[UnitAddress]] = {}
-    for prepared in versions.values():
+    for prepared in at_base.values():
         producers |= required_producers(prepared)
     planned = units_to_plan(producers, changed=frozenset(), always=units)
-    named = {name: frozenset(each.unit for each in planned if each.environment == name) for name in versions}
-    invocation = _invocation_for(invocation, [versions[name] for name in versions if named[name]])
+    named = {name: frozenset(each.unit for each in planned if each.environment == name) for name in at_base}
+    invocation = _invocation_for(invocation, [at_base[name] for name in at_base if named[name]])
     planner = Planner(invocation, PlanRequest(Selection(invocation.order), preview=True), named)
     plans = {}
     for section in planner.sections():
@@ -113,13 +114,14 @@ def _plan_with_producers(
     return plans
 
 
-def _invocation_for(invocation: Invocation, versions: Sequence[PreparedEnvironment]) -> Invocation:
+def _invocation_for(invocation: Invocation, at_base: Sequence[PreparedEnvironment]) -> Invocation:
     """Select the base's versions of some environments, which must be listed producers first."""
     producers: dict[str, frozenset[str]] = {}
-    for prepared in versions:
-        read = frozenset(str(each.environment) for unit in prepared.units.values() for each in unit.foreign)
-        producers[prepared.name] = read.intersection(producers)
-    rendered = {prepared.name: prepared.rendered for prepared in versions}
+    for prepared in at_base:
+        referenced = frozenset(str(each.environment) for unit in prepared.units.values() for each in unit.foreign)
+        listed_earlier = set(producers)
+        producers[prepared.name] = referenced & listed_earlier
+    rendered = {prepared.name: prepared.rendered for prepared in at_base}
     return replace(invocation, order=tuple(rendered), rendered=rendered, producers=producers, checks_policies=False)
 
 
@@ -131,14 +133,16 @@ def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitR
     old = plans.get(UnitAddress(row.unit, section.environment))
     if old is None or not old.resources:
         return row
-    shared = shared_destructions(_as_merged(invocation, section, row), old.resources)
+    shared = shared_destructions(_resources_after_merge(invocation, section, row), old.resources)
     if not shared:
         return row
     pending = PendingDestructions(shared, str(section.base_source), section.observed, old.execution_key)
     return replace(row, pending=pending)
 
 
-def _as_merged(invocation: Invocation, section: EnvironmentReport, row: UnitReport) -> tuple[ResourceChange, ...]:
+def _resources_after_merge(
+    invocation: Invocation, section: EnvironmentReport, row: UnitReport
+) -> tuple[ResourceChange, ...]:
     """Restore the marks that `with_added_types` removed. A replacement that becomes routine will not keep waiting."""
     new = prepare_at_commit(invocation.workspace, invocation.sources, section.environment, str(section.source))
     return with_routine(row.resources or (), routine_types(new.units[row.unit].rendered.spec))

@@ -52,39 +52,42 @@ class UnitChanges:
         self._workspace = invocation.workspace
         self._base = base
         self._commit = commit
-        self._versions = cache(self._find_versions)
+        self._sides = cache(self._find_sides)
         self._edited = cache(self._find_edited)
-        self._fingerprint_may_differ = cache(self._compare_fingerprints)
+        self._fingerprint_may_differ = cache(self._find_fingerprint_may_differ)
 
     def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
         """Return the changed and removed units, and their consumers. In case of doubt, a unit counts as changed.
 
         `running` has the units of other environments that the merge may run. Raises NylError.
         """
-        old, new = self._versions(environment)
-        reached = self._edited(environment) | units_with_changed_secrets(self._workspace, new, self._base)
-        reached_in = cache(lambda other: self.reached(other, running))
+        old, new = self._sides(environment)
+        units = self._edited(environment) | units_with_changed_secrets(self._workspace, new, self._base)
+
+        @cache
+        def reached_in(other_environment: str) -> set[str]:
+            return self.reached(other_environment, running)
 
         def is_reached(producer: UnitAddress) -> bool:
             if producer.environment is None:
-                return producer.unit in reached
+                return producer.unit in units
             return producer in running and producer.unit in reached_in(producer.environment)
 
         for name in new.order:
-            if name in reached:
+            if name in units:
                 continue
             is_consumer = any(map(is_reached, new.units[name].required))
             if is_consumer or self._fingerprint_may_differ(environment, name):
-                reached.add(name)
+                units.add(name)
         if old is not None:
             # If its rename has not been promoted, the environment still has a unit under an earlier name.
-            for name in reached & old.units.keys():
-                reached.update(old.units[name].rendered.former_names)
-        return reached
+            for name in units & old.units.keys():
+                units.update(old.units[name].rendered.former_names)
+        return units
 
     def changed_only_in(self, environment: str, others: Sequence[str]) -> list[str]:
         """Return the units with an edit in an environment that none of the `others` has. Raises NylError."""
-        _, new = self._versions(environment)
+        _, new = self._sides(environment)
         changed = []
         for name in sorted(self._edited(environment).union(new.units)):
             edits = self._edits(environment, name)
@@ -99,7 +102,7 @@ class UnitChanges:
 
         This runs no fingerprint command, which may need the environment's credentials.
         """
-        old, new = self._versions(environment)
+        old, new = self._sides(environment)
         is_edited = name in self._edited(environment)
         if name not in new.units:
             return UnitEdits({"removed"}) if is_edited else UnitEdits()
@@ -127,10 +130,10 @@ class UnitChanges:
         """Yield the edited lines of each changed file, or else its path."""
         before = _input_files(old, name)
         after = _input_files(new, name)
-        changed = {file for file, _ in before.items() ^ after.items()}
-        old_texts = self._read(self._base, {path for _, path in changed & before.keys()})
-        new_texts = self._read(self._commit, {path for _, path in changed & after.keys()})
-        for _, path in changed:
+        changed = {file for file in before.keys() | after.keys() if before.get(file) != after.get(file)}
+        old_texts = self._read(self._base, {path for _field, path in changed & before.keys()})
+        new_texts = self._read(self._commit, {path for _field, path in changed & after.keys()})
+        for _field, path in changed:
             old_text = old_texts.get(path, b"")
             new_text = new_texts.get(path, b"")
             # The texts are equal if only the mode changes, or the file comes from another commit or repository.
@@ -159,9 +162,11 @@ class UnitChanges:
             spec = substitute(unit.rendered.spec, _with_placeholders(unit, _deployed_values(unit, snapshot)))
             trees.append(render_tree(spec, source))
         before, after = trees
-        return changed_fields(differing_objects(before, after), differing_objects(after, before))
+        old_objects = differing_objects(before, after)
+        new_objects = differing_objects(after, before)
+        return changed_fields(old_objects, new_objects)
 
-    def _find_versions(self, name: str) -> tuple[PreparedEnvironment | None, PreparedEnvironment]:
+    def _find_sides(self, name: str) -> tuple[PreparedEnvironment | None, PreparedEnvironment]:
         """Return an environment at the base, unless it is new, and in the pull request."""
         workspace = self._workspace
         sources = self._invocation.sources
@@ -172,15 +177,15 @@ class UnitChanges:
 
     def _find_edited(self, environment: str) -> set[str]:
         """Return the units that are added or removed, or have other files or another spec."""
-        old, new = self._versions(environment)
+        old, new = self._sides(environment)
         if old is None:
             return set(new.units)
         removed = old.units.keys() - new.units.keys()
         return changed_declarations(old, new) | removed
 
-    def _compare_fingerprints(self, environment: str, name: str) -> bool:
+    def _find_fingerprint_may_differ(self, environment: str, name: str) -> bool:
         """Return whether an unedited unit's fingerprint or rendered manifests differ, or cannot be compared."""
-        old, new = self._versions(environment)
+        old, new = self._sides(environment)
         if old is None or not new.has_fingerprint(name):
             return False
         unit = new.units[name]
@@ -192,7 +197,8 @@ class UnitChanges:
                     return False  # Nothing is deployed that could change, and there are no values to plan with.
                 known = _deployed_values(unit, snapshot)
             values = _with_placeholders(unit, known)
-            if values != known and not _is_publication(unit):
+            uses_placeholder = values != known
+            if uses_placeholder and not _is_publication(unit):
                 return True  # With a placeholder, a command could read other files.
             before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
         except NotInitialized:
@@ -207,35 +213,35 @@ def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -
     commit = proposed_commit(workspace)
     if commit is None:
         return report
-    planned = {section.environment for section in report.environments if section.source == commit}
+    in_report = {section.environment for section in report.environments if section.source == commit}
     invocation = Invocation.unrendered(workspace)
     changes = UnitChanges(invocation, base, commit)
     warnings = []
     with closing(invocation.sources):
-        for path, planned_stages in _undecided_paths(workspace.worktree, planned):
+        for promotion_path, planned_stages in _undecided_paths(workspace.worktree, in_report):
             with suppress(NylError):  # `nyl validate` reports an invalid project, and the base may have none.
                 if not SourceRemote(workspace).has_commit(base):
                     break
-                if units := changes.changed_only_in(path.to_environment, planned_stages):
-                    warnings.append(_unplanned_warning(path, units))
+                if units := changes.changed_only_in(promotion_path.to_environment, planned_stages):
+                    warnings.append(_unplanned_warning(promotion_path, units))
     return replace(report, diagnostics=(*report.diagnostics, *warnings))
 
 
-def _undecided_paths(project: Project, planned: Container[str]) -> Iterator[tuple[PromotionPath, list[str]]]:
+def _undecided_paths(project: Project, in_report: Container[str]) -> Iterator[tuple[PromotionPath, list[str]]]:
     """Yield each path that omits `planPullRequests`, with the earlier stages that pull requests do plan."""
 
-    def is_planned(stage: Environment) -> bool:
-        path = source_path(project, stage)
-        return path is None or bool(path.plan_pull_requests)
+    def is_planned_for_pull_requests(stage: Environment) -> bool:
+        promotion_path = source_path(project, stage)
+        return promotion_path is None or bool(promotion_path.plan_pull_requests)
 
     for environment in project.environments.values():
-        path = source_path(project, environment)
-        if path is None or path.plan_pull_requests is not None:
+        promotion_path = source_path(project, environment)
+        if promotion_path is None or promotion_path.plan_pull_requests is not None:
             continue
         stages = earlier_stages(project, environment)
         # With `separate_plans`, only the comment of the first stage gets the warning.
-        if stages and stages[0].name in planned:
-            yield path, [stage.name for stage in stages if is_planned(stage)]
+        if stages and stages[0].name in in_report:
+            yield promotion_path, [stage.name for stage in stages if is_planned_for_pull_requests(stage)]
 
 
 def _input_files(prepared: PreparedEnvironment, name: str) -> Mapping[tuple[str, str], Hashable]:

@@ -55,12 +55,15 @@ def plan_teardown(
     invocation = Invocation.unrendered(workspace, concurrency=concurrency)
     selected = selected_environments(workspace, selection)
     named = units_by_environment(units, [environment.name for environment in selected]) or {}
-    jobs = {each.name: _section(invocation, each, named.get(each.name), source, permissions) for each in selected}
+    jobs = {
+        each.name: _plan_or_report_error(invocation, each, named.get(each.name), source, permissions)
+        for each in selected
+    }
     with closing(invocation.sources):
         return Report(ReportKind.PLAN, invocation.interleave(jobs))
 
 
-def _section(
+def _plan_or_report_error(
     invocation: Invocation,
     environment: Environment,
     named: frozenset[str] | None,
@@ -85,56 +88,58 @@ def _plan_environment(
     store = invocation.states.store(environment)
     snapshot = store.read()
     store.check_project(snapshot)
-    ledger = load_ledger(store, snapshot, {}, workspace.clock.now())
-    recorded = RecordedUnits(workspace, environment.name, store.access.repository, revision)
+    ledger = load_ledger(store, snapshot, units={}, now=workspace.clock.now())
+    recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
-    lifecycle = _request(invocation, environment, ledger, recorded, named, permissions)
-    overridden = tuple(request_warnings(ledger, named or frozenset()))
+    lifecycle = _add_request(invocation, environment, ledger, recorded_units, named, permissions)
+    forced_warnings = tuple(request_warnings(ledger, named or frozenset()))
     lifecycle.agenda(ledger, named).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
-    waits = _wait_warnings(environment.name, deletions, named, revision)
+    wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 
-    units = [row for row in planned_deletions(deletions, {}).values() if named is None or row.unit in named]
-    plans = yield from collect_driver_plans(invocation, recorded, plannable_teardowns(recorded, deletions, units))
-    units = [plans.shown(row) for row in units]
-    if recorded.source_commit:
-        units = [replace(row, teardown_commit=recorded.source_commit) for row in units]
+    rows = [row for row in planned_deletions(deletions, leaving={}).values() if named is None or row.unit in named]
+    plannables = plannable_teardowns(recorded_units, deletions, rows)
+    plans = yield from collect_driver_plans(invocation, recorded_units, plannables)
+    rows = [plans.shown(row) for row in rows]
+    if recorded_units.source_commit:
+        rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
     # A teardown that is refused overrides no protection, such as Retain, so it needs no warning about that.
-    denied = [row.unit for row in units if plans.is_denied(row.unit)]
-    refused = rejected_teardowns(deletions.record.decisions, denied)
+    denied_by_policy = [row.unit for row in rows if plans.is_denied(row.unit)]
+    cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(
         environment.name,
-        tuple(units),
+        tuple(rows),
         source=lifecycle.facts.source_commit or None,
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
-        diagnostics=(*without_refused(overridden, refused), *waits, *plans.diagnostics),
-        exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, units)) else (),
+        diagnostics=(*without_refused(forced_warnings, cannot_start), *wait_warnings, *plans.diagnostics),
+        exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, rows)) else (),
         redeploy=redeploy_command(environment, snapshot),
     )
 
 
-def _request(
+def _add_request(
     invocation: Invocation,
     environment: Environment,
     ledger: Ledger,
-    recorded: RecordedUnits,
+    recorded_units: RecordedUnits,
     named: frozenset[str] | None,
     permissions: Permissions,
 ) -> LifecycleWork:
     """Add the request to the ledger, and return the deletions that follow from it."""
     now = invocation.workspace.clock.now()
     if named is None:
-        intent = TeardownIntent(TeardownRequested("`nyl teardown --all`", now, "decommission"), everything=True)
+        request = TeardownRequested(by="`nyl teardown --all`", at=now, reason="decommission")
+        intent = TeardownIntent(request, everything=True)
     else:
-        intent = TeardownIntent(TeardownRequested("`nyl teardown`", now, "teardown"))
-    record = ledger.snapshot.environment_record
-    deployed = Source(record.source_commit if record else "")
+        intent = TeardownIntent(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
+    last_run = ledger.snapshot.environment_record
+    deployed = Source(last_run.source_commit if last_run else "")
     facts = RunFacts.dry_run(environment.name, deployed, ledger.snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
     units = requested_units(ledger, named)
-    apply_protections(lifecycle, ledger, environment, recorded, intent)
+    apply_protections(lifecycle, ledger, environment, recorded_units, intent)
     request_teardown(lifecycle, ledger, units, intent)
     return lifecycle
 
@@ -143,8 +148,8 @@ def _wait_warnings(
     environment: str, deletions: Deletions, named: frozenset[str] | None, revision: str | None
 ) -> list[Diagnostic]:
     """Warn about the teardowns that would wait, except those that only follow another one of this request."""
-    source = revision and shlex.quote(revision)
-    teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=source)
+    quoted_revision = revision and shlex.quote(revision)
+    teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=quoted_revision)
     queued = queued_deletions(deletions.record.decisions)
     return [warning for warning in waiting_warnings(environment, deletions, teardown) if warning.unit not in queued]
 
