@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 
 _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
+_DeclarationKey = tuple[str, str, str]
+
 FindClaims = Callable[[Claimant], Claims | str]
 """Returns a declared unit's claims with their instance ids, or the reason that they cannot be read."""
 
@@ -88,18 +90,18 @@ class ClaimGuard:
         self._lock = Lock()
         self._local: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
-        self._ever_local = ClaimIndex()
+        self._local_index = ClaimIndex()
         """Every value that `_local` has had. It only narrows the search."""
         self._unfinished: list[Claimant] = []
         """This environment's units that a dead run started, and whose results are not imported yet."""
-        self._declarations: dict[str, Declarations] = {}
+        self._declared_by_commit: dict[str, Declarations] = {}
         """The declared units of all environments, by commit."""
-        self._indexes: dict[tuple[str, Work], ClaimIndex] = {}
-        self._found: dict[tuple[str, str, str], Claims | str] = {}
+        self._competitor_indexes: dict[tuple[str, Work], ClaimIndex] = {}
+        self._new_unit_claims: dict[_DeclarationKey, Claims | str] = {}
         """The results of `FindClaims`, by declaration."""
-        self._running_first: set[tuple[str, str, str]] = set()
+        self._running_first: set[_DeclarationKey] = set()
         """The new units that a plan assumes to have run before its teardowns, by declaration."""
-        self._own_units = cache(self._render_own_units)
+        self._rendered_units = cache(self._render_units)
         self.requests: dict[str, Request] = {}
 
     @renamed(drivers="units")
@@ -107,8 +109,8 @@ class ClaimGuard:
         """Read other environments' claims now if a unit has claims, so that `request` does not wait for a fetch."""
         if any(has_claims(unit.driver, unit.rendered.spec) for unit in units):
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
-                self._declared(source_commit, Work.EXECUTION)
-                self._foreign()
+                self._competitors(source_commit, Work.EXECUTION)
+                self._readable_other_states()
 
     def establish(self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims) -> None:
         """Read the claims of the new units that may use a leaving unit's resources. Call it while no unit runs."""
@@ -121,7 +123,7 @@ class ClaimGuard:
                 # Only a driver that finds its resources at run time can find them under another name.
                 continue
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
-                self._load(ledger)
+                self._sync_with(ledger)
                 self._find_new_claims(document, claim_namespace(driver), source_commit, find)
 
     def _find_new_claims(self, leaving: DesiredUnit, namespace: object, source_commit: str, find: FindClaims) -> None:
@@ -129,12 +131,12 @@ class ClaimGuard:
         if not rules.established(unit.claims) and unit.claims is not None:
             # It never had a resource that a new unit could have taken over.
             return
-        for new in self._unproven_units(unit, leaving, source_commit):
+        for new in self._successors_to_read(unit, leaving, source_commit):
             is_comparable = new.claims is not None and new.namespace == namespace
-            if is_comparable and new.declaration not in self._found:
-                self._found[new.declaration] = find(new)
+            if is_comparable and new.declaration not in self._new_unit_claims:
+                self._new_unit_claims[new.declaration] = find(new)
 
-    def _unproven_units(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
+    def _successors_to_read(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
         """Return the new units whose drivers may be asked for their claims.
 
         Units that only HEAD declares are left out, because their code is not trusted here yet.
@@ -151,11 +153,11 @@ class ClaimGuard:
         if not has_claims(self._units.workspace.recorded_driver(identity), document.spec):
             return None
         with self._lock:
-            self._load(ledger)
-            request = Request(self._requester(document, ledger), work, {}, source_commit=source_commit)
+            self._sync_with(ledger)
+            request = Request(self._requester(document, ledger), work, wanted={}, source_commit=source_commit)
             try:
                 wanted = self._wanted(document, found or {})
-                declared = self._competing_declarations(document, work, ledger, source_commit)
+                declared = self._remaining_competitors(document, work, ledger, source_commit)
                 request = replace(request, wanted=wanted, declared=declared)
                 error = self._static_error(request, document, found or {})
             except NylError as failure:
@@ -176,7 +178,7 @@ class ClaimGuard:
     def _requester(self, document: DesiredUnit, ledger: Ledger) -> Claimant:
         """Return a unit with the claims that it has before its request."""
         identity = document.unit
-        new = Claimant(identity.environment, identity.name, identity.kind, {}, identity.uid)
+        new = Claimant(identity.environment, identity.name, identity.kind, claims={}, uid=identity.uid)
         unit = self._local.get(identity.name, new)
         if not self._is_preview:
             return unit
@@ -190,20 +192,20 @@ class ClaimGuard:
         static = _document_claims(self._units, document) or {}
         return {**static, **dict.fromkeys(found, ABSENT)}
 
-    def _competing_declarations(self, document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> ClaimIndex:
-        declared = self._declared(commit, work)
+    def _remaining_competitors(self, document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> ClaimIndex:
+        declared = self._competitors(commit, work)
         if work is Work.TEARDOWN and _is_explicit(document):
             # A declaration that the same request retired will not use the resource again.
-            return ClaimIndex(other for other in declared if not _ends_with(other, document, ledger))
+            return ClaimIndex(other for other in declared if not _is_removed_by_same_request(other, document, ledger))
         return declared
 
     def _static_error(self, request: Request, document: DesiredUnit, found: Claims) -> NylError | None:
         """Check the claims that are known before a unit starts."""
-        if error := self._conflict(request):
+        if error := self._conflict_error(request):
             if _is_explicit(document) and self._conflicts_only_before_move(request):
                 return rules.with_reconcile_fix(request.unit, error)
             return error
-        if error := self._possible_successor(request, document):
+        if error := self._successor_error(request, document):
             return error
         return rules.preview_adoption_error(request.unit, found)
 
@@ -213,19 +215,19 @@ class ClaimGuard:
         declaration = request.unit.declaration
         if declaration not in at_head or declaration in self._declared_at(request.source_commit):
             return False
-        return self._conflict(replace(request, declared=ClaimIndex(at_head.values()))) is None
+        return self._conflict_error(replace(request, declared=ClaimIndex(at_head.values()))) is None
 
     def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
         """Check a declared script's claims without reserving them. Return a conflict, or else any warning."""
         with self._lock:
-            self._load(ledger)
-            recorded = self._local.get(unit.name) or Claimant(self._units.environment, unit.name, unit.kind, {})
+            self._sync_with(ledger)
+            recorded = self._local.get(unit.name) or Claimant(self._units.environment, unit.name, unit.kind, claims={})
             recorded = replace(recorded, location=unit.location)
             wanted = rules.named_claims(unit.spec)
-            declared = self._declared(source_commit, Work.EXECUTION)
+            declared = self._competitors(source_commit, Work.EXECUTION)
             added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
             request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
-            if error := self._conflict(request):
+            if error := self._conflict_error(request):
                 return error
             if error := rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added)):
                 return error
@@ -236,7 +238,7 @@ class ClaimGuard:
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:
             return
-        for new in self._unproven_units(request.unit, document, source_commit):
+        for new in self._successors_to_read(request.unit, document, source_commit):
             is_comparable = new.environment == document.unit.environment and new.claims is not None
             if not is_comparable or new.declaration in self._running_first:
                 continue
@@ -265,7 +267,7 @@ class ClaimGuard:
     def _run_time_error(self, request: Request, found: Claims) -> NylError | None:
         """Check the first claims that a driver reports, before its first effect."""
         self._reread_competitors(request)
-        error = self._conflict(request) or rules.continuity_error(request.unit, found)
+        error = self._conflict_error(request) or rules.continuity_error(request.unit, found)
         if self._is_preview and request.work is Work.TEARDOWN:
             # Removing a preview must not destroy resources that existed before it.
             return error or rules.preview_adoption_error(request.unit, found)
@@ -276,7 +278,7 @@ class ClaimGuard:
         request = self.requests[name]
         if rules.is_new_to(request.unit, request.wanted):
             return True
-        owners = [unit for unit in self._foreign_units() if rules.established(unit.claims)]
+        owners = [unit for unit in self._units_of_other_states() if rules.established(unit.claims)]
 
         def has_owner(claims: Claims) -> bool:
             return any(rules.shared_resource(claims, owner.claims) for owner in owners)
@@ -293,14 +295,14 @@ class ClaimGuard:
         return environment is not None and environment.is_preview
 
     @cached_property
-    def _others(self) -> dict[str, ClaimIndex | NylError]:
+    def _other_states(self) -> dict[str, ClaimIndex | NylError]:
         return dict(_other_environments(self._states, self._units.environment))
 
     def _set_local(self, unit: Claimant) -> None:
         self._local[unit.name] = unit
-        self._ever_local.add(unit)
+        self._local_index.add(unit)
 
-    def _load(self, ledger: Ledger) -> None:
+    def _sync_with(self, ledger: Ledger) -> None:
         """Synchronize with the ledger, from which units disappear as they are torn down or released."""
         for name in self._local.keys() & ledger.dropped:
             del self._local[name]
@@ -311,32 +313,32 @@ class ClaimGuard:
         unfinished = _unfinished_claimants(self._units, ledger.snapshot) if pending else ()
         self._unfinished = [unit for unit in unfinished if unit.name in pending]
 
-    def _foreign(self) -> list[ClaimIndex]:
-        return [units for units in self._others.values() if isinstance(units, ClaimIndex)]
+    def _readable_other_states(self) -> list[ClaimIndex]:
+        return [units for units in self._other_states.values() if isinstance(units, ClaimIndex)]
 
-    def _foreign_units(self) -> Iterator[Claimant]:
-        for units in self._foreign():
+    def _units_of_other_states(self) -> Iterator[Claimant]:
+        for units in self._readable_other_states():
             yield from units
 
     def _owners(self) -> list[Claimant]:
         """Return the recorded and started units of all environments."""
-        return [*self._local.values(), *self._unfinished, *self._foreign_units()]
+        return [*self._local.values(), *self._unfinished, *self._units_of_other_states()]
 
     def _possible_owners(self, claims: Claims) -> list[Claimant]:
         """Like `_owners`, but use the indexes to leave out most of the units that have none of `claims`."""
-        names = dict.fromkeys(unit.name for unit in self._ever_local.candidates(claims))
+        names = dict.fromkeys(unit.name for unit in self._local_index.candidates(claims))
         owners = [self._local[name] for name in names if name in self._local]
         owners += self._unfinished
-        for units in self._foreign():
+        for units in self._readable_other_states():
             owners += units.candidates(claims)
         return owners
 
-    def _conflict(self, request: Request) -> NylError | None:
+    def _conflict_error(self, request: Request) -> NylError | None:
         """Return the error if another unit may use one of the wanted resources."""
-        for environment, found in self._others.items():
-            if isinstance(found, NylError):
+        for environment, state in self._other_states.items():
+            if isinstance(state, NylError):
                 # That environment may own the resource.
-                return rules.unreadable_error(request.unit, environment, found)
+                return rules.unreadable_error(request.unit, environment, state)
         owners = self._possible_owners(request.wanted)
         declared = request.declared.candidates(request.wanted)
         if request.work is Work.EXECUTION:
@@ -346,7 +348,7 @@ class ClaimGuard:
     def _execution_conflict(
         self, request: Request, owners: list[Claimant], declared: list[Claimant]
     ) -> NylError | None:
-        owners = [self._as_declared(owner, request) for owner in owners]
+        owners = [self._without_dropped_claims(owner, request) for owner in owners]
         at_source = self._declared_at(request.source_commit)
         error = rules.execution_error(
             request.unit, request.wanted, owners, in_preview=self._is_preview, declared=at_source
@@ -356,7 +358,7 @@ class ClaimGuard:
     def _teardown_conflict(self, request: Request, owners: list[Claimant], declared: list[Claimant]) -> NylError | None:
         if request.unit.is_script:
             declared = [other for other in declared if not self._is_later_name(other, request)]
-        users = (*owners, *declared, *self._refused_units(), *self._new_units(request))
+        users = (*owners, *declared, *self._refused_units(), *self._new_units_with_claims(request))
         return rules.teardown_error(request.unit, request.wanted, users, in_preview=self._is_preview)
 
     def _refused_units(self) -> Iterator[Claimant]:
@@ -365,7 +367,7 @@ class ClaimGuard:
             if request.error and request.work is Work.EXECUTION:
                 yield replace(request.unit, claims=request.wanted)
 
-    def _as_declared(self, owner: Claimant, request: Request) -> Claimant:
+    def _without_dropped_claims(self, owner: Claimant, request: Request) -> Claimant:
         """Remove from another script of this environment the claims that the run's source no longer gives it.
 
         Otherwise two scripts that swap their resources would block each other.
@@ -373,9 +375,9 @@ class ClaimGuard:
         is_local_script = owner.is_script and owner.environment == self._units.environment
         if not is_local_script or request.unit.is_same_unit(owner):
             return owner
-        return rules.without_dropped_claims(owner, self._own_units(request.source_commit))
+        return rules.without_dropped_claims(owner, self._rendered_units(request.source_commit))
 
-    def _render_own_units(self, commit: str) -> Mapping[str, RenderedUnit]:
+    def _render_units(self, commit: str) -> Mapping[str, RenderedUnit]:
         """Render all units of this environment, which can be a preview. Other lookups omit those without claims."""
         project = self._units.workspace.partial_project_at(commit)
         environment = project.environments.get(self._units.environment)
@@ -394,64 +396,64 @@ class ClaimGuard:
         claimed: dict[str, str | None] = {}
         for other in declared.candidates(names):
             claimed |= dict.fromkeys(other.claims or (), ABSENT)
-        for unit in self._own_units(commit).values():
+        for unit in self._rendered_units(commit).values():
             if unit.kind == SCRIPT_KIND:
                 claimed |= rules.named_claims(unit.spec)
         return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
 
-    def _new_units(self, request: Request) -> Iterator[Claimant]:
+    def _new_units_with_claims(self, request: Request) -> Iterator[Claimant]:
         """Yield the declared units with the claims that `establish` found for them."""
-        if not self._found:
+        if not self._new_unit_claims:
             return
         for unit in request.declared:
-            claims = self._found.get(unit.declaration)
+            claims = self._new_unit_claims.get(unit.declaration)
             if isinstance(claims, Mapping):
                 yield replace(unit, claims=claims)
 
-    def _possible_successor(self, request: Request, document: DesiredUnit) -> NylError | None:
+    def _successor_error(self, request: Request, document: DesiredUnit) -> NylError | None:
         """Find a new unit that has not run yet and may continue a leaving unit, possibly on a migrated state."""
         if request.work is not Work.TEARDOWN or _is_explicit(document):
             return None
         unit = request.unit
         before = self._declared_at(document.source_commit)
         owners = self._owners()
-        unproven = [new for new in request.declared if new.declaration not in self._running_first]
-        if error := rules.successor_error(unit, before, unproven, owners):
+        not_run_yet = [other for other in request.declared if other.declaration not in self._running_first]
+        if error := rules.successor_error(unit, before, not_run_yet, owners):
             return error
         for new in rules.unproven_units(unit, before, request.declared, owners):
-            cause = self._found.get(new.declaration)
+            claims_or_reason = self._new_unit_claims.get(new.declaration)
             # This job is not expected to have another environment's credentials.
-            if isinstance(cause, str) and new.environment == unit.environment:
-                return rules.unknown_claims_error(unit, new, cause)
-        return rules.teardown_error(unit, rules.established(unit.claims), self._new_units(request))
+            if isinstance(claims_or_reason, str) and new.environment == unit.environment:
+                return rules.unknown_claims_error(unit, new, claims_or_reason)
+        return rules.teardown_error(unit, rules.established(unit.claims), self._new_units_with_claims(request))
 
     def _reread_competitors(self, request: Request) -> None:
         """Reread environments that may take the same resource, now that this unit's start record is visible to them.
 
         Of two runs that start concurrently, at least one therefore sees the other.
         """
-        is_new = not request.wanted.keys() <= rules.established(request.unit.claims).keys()
-        is_new_script_claim = request.unit.is_script and is_new
-        if is_new_script_claim and self._others:
+        wants_new_resource = not request.wanted.keys() <= rules.established(request.unit.claims).keys()
+        is_new_script_claim = request.unit.is_script and wants_new_resource
+        if is_new_script_claim and self._other_states:
             # A script has no state lock to fall back on, and another run may use a commit that is unknown here.
             self._states.invalidate()
-            self._others = dict(_other_environments(self._states, self._units.environment))
+            self._other_states = dict(_other_environments(self._states, self._units.environment))
             return
         candidates = request.declared.candidates(request.wanted)
         competing = {unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)}
-        for name in competing & self._others.keys() & self._units.workspace.worktree.declared.keys():
-            self._others[name] = _environment_claimants(self._states, name)
+        for name in competing & self._other_states.keys() & self._units.workspace.worktree.declared.keys():
+            self._other_states[name] = _environment_claimants(self._states, name)
 
-    def _declared(self, source_commit: str, work: Work) -> ClaimIndex:
+    def _competitors(self, source_commit: str, work: Work) -> ClaimIndex:
         """Return the declarations at the source commit and at HEAD.
 
         An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
         """
-        if (source_commit, work) not in self._indexes:
-            self._indexes[source_commit, work] = ClaimIndex(self._declared_units(source_commit, work))
-        return self._indexes[source_commit, work]
+        if (source_commit, work) not in self._competitor_indexes:
+            self._competitor_indexes[source_commit, work] = ClaimIndex(self._list_competitors(source_commit, work))
+        return self._competitor_indexes[source_commit, work]
 
-    def _declared_units(self, source_commit: str, work: Work) -> Iterator[Claimant]:
+    def _list_competitors(self, source_commit: str, work: Work) -> Iterator[Claimant]:
         head = self._units.workspace.head or source_commit
         yield from self._declared_at(source_commit).values()
         if head == source_commit:
@@ -462,12 +464,12 @@ class ClaimGuard:
 
     def _declared_at(self, commit: str) -> Declarations:
         """Return the units with claims that a commit declares, or none if it cannot be read."""
-        if commit not in self._declarations:
-            self._declarations[commit] = {}
+        if commit not in self._declared_by_commit:
+            self._declared_by_commit[commit] = {}
             # `nyl teardown` must work from state alone, even if the source is invalid or unavailable.
             with suppress(NylError):
-                self._declarations[commit] = self._read_declarations(commit)
-        return self._declarations[commit]
+                self._declared_by_commit[commit] = self._read_declarations(commit)
+        return self._declared_by_commit[commit]
 
     def _read_declarations(self, commit: str) -> Declarations:
         """Read a commit's declarations once for all guards of the workspace. Raises NylError."""
@@ -551,7 +553,7 @@ def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | No
     return static_claims(unit.rendered, driver, source)
 
 
-def _ends_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
+def _is_removed_by_same_request(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
     """Return whether the request to tear down `leaving` also retired a declared unit, as `teardown --all` does."""
     if declared.environment != ledger.snapshot.environment:
         return False

@@ -32,7 +32,7 @@ def guarded(
     operation: UnitOperation,
 ) -> _Outcome | Failed:
     """Call `act`, and fail with a file's error if the unit opens it."""
-    may_have_effects = not _begins_with_plan(driver, operation)
+    may_have_effects = not _starts_read_only(driver, operation)
     guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, removes=removes_encrypted_files(driver))
     context.restore = guard.restore
     context.before_effects = guard.before_effects
@@ -55,7 +55,7 @@ def guarded(
     return failure
 
 
-def _begins_with_plan(driver: Driver, operation: UnitOperation) -> bool:
+def _starts_read_only(driver: Driver, operation: UnitOperation) -> bool:
     """Return whether the driver has no effect at all, or none before it has confirmed its plan."""
     if operation is UnitOperation.PLAN:
         return True
@@ -74,7 +74,7 @@ class _Guard:
     ) -> None:
         self._removes = removes
         self._errors = errors
-        self._restore = restore
+        self._reset_checkout = restore
         self._may_have_effects = may_have_effects
         self._watch: Watch | None = None
         self._opened: set[Path] = set()
@@ -99,7 +99,7 @@ class _Guard:
 
     def restore(self) -> None:
         self.stop()
-        self._restore()
+        self._reset_checkout()
         self.start()
 
     def before_effects(self) -> Failed | None:
@@ -116,5 +116,5 @@ class _Guard:
         error = self._errors[min(self._opened)]
         message = error.diagnostic.message.rstrip(".")
         if self._may_have_effects:
-            return Failed(FailureCategory.EXECUTION, False, message)
-        return Failed(FailureCategory.START, True, message, started=False)
+            return Failed(FailureCategory.EXECUTION, retryable=False, message=message)
+        return Failed(FailureCategory.START, retryable=True, message=message, started=False)

@@ -37,7 +37,7 @@ class Fingerprints(Struct):
     cancellation: CancellationToken
     _known: dict[tuple[str, str], str] = {}
     """The results, by unit and digest of the resolved spec."""
-    secret_values: Callable[[], Iterable[str]] = tuple
+    secret_values: Callable[[], Iterable[str]] = lambda: ()
     runner_variables: tuple[str, ...] = ()
     """The names in `runner.variables`."""
 
@@ -55,23 +55,23 @@ class Fingerprints(Struct):
 
         # The output is in the execution key, so a runner's sort order or date format would run the unit again.
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
-        admitted = admit_unit(spec, self.environ, None, machine=machine)
+        admitted = admit_unit(spec, self.environ, provider=None, machine=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
-            place = self.workplace(unit.name)
+            layout = self.workplace(unit.name)
             # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules. An unavailable
             # filter fails the unit when it starts; an error here would stop the whole environment.
-            checkouts = slot.prepare(place, all_submodules=False, check_filters=False)
-            roots = place.roots(checkouts)
-            checkout = checkouts.pop(MAIN)
+            directories = slot.prepare(layout, all_submodules=False, check_filters=False)
+            roots = layout.roots(directories)
+            project_directory = directories.pop(MAIN)
             masker = tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name])
             context = UnitContext(
-                checkout,
-                temporary,
-                admitted.variables,
-                checkouts,
-                masker,
+                checkout=project_directory,
+                temporary=temporary,
+                variables=admitted.variables,
+                checkouts=directories,
+                masker=masker,
                 cancellation=self.cancellation,
-                revision=place.contents[MAIN].commit,
+                revision=layout.contents[MAIN].commit,
                 roots=roots,
             )
             try:
@@ -96,7 +96,8 @@ class KeyInputs(Struct, frozen=True):
     def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
         """Return a unit's input record, or None if its fingerprint is skipped."""
         record = self.inputs[unit.name].record
-        argv = self.contents[unit.name].inputs.fingerprint
+        declared = self.contents[unit.name].inputs
+        argv = declared.fingerprint
         if argv is None:
             return record
         if self.fingerprints is None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from nyl.engine.execution.executor import UnitExecutor
     from nyl.units.context import UnitContext
 
-_STOPPED = Failed(FailureCategory.OWNERSHIP, True, "only its claims were requested")
+_ABORT_PLAN = Failed(FailureCategory.OWNERSHIP, retryable=True, message="only its claims were requested")
 
 
 class ClaimFinder(Struct):
@@ -45,20 +45,21 @@ class ClaimFinder(Struct):
             prepared = self._prepare(declared.environment)
         except NylError as error:
             return error.diagnostic.message
+        static_claims = declared.claims or {}
         unit = prepared.units.get(declared.name)
         if unit is None:
-            return declared.claims or {}
+            return static_claims
         spec = _without_references(unit.rendered.spec)
         if Capability.PLAN not in unit.driver.capabilities(spec):
-            return declared.claims or {}
+            return static_claims
         found: list[Claims] = []
 
-        def stop(claims: Mapping[str, str]) -> Failed:
+        def record_and_abort(claims: Mapping[str, str]) -> Failed:
             found.append(claims)
-            return _STOPPED
+            return _ABORT_PLAN
 
         def act(context: "UnitContext") -> PlanOutcome:
-            context.check_claims = stop
+            context.check_claims = record_and_abort
             context.wants_only_claims = True
             return plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
 
@@ -67,13 +68,13 @@ class ClaimFinder(Struct):
         # A separate guard keeps this run's requests from applying to a unit of the same name.
         guard = ClaimGuard(invocation.states, self.executor.recorded)
         executor = replace(self.executor, environment=prepared.name, claims=guard, logs=None, warnings=[])
-        place = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
-        outcome = executor.work(unit, place, act, spec=spec)
+        checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
+        outcome = executor.work(unit, checkouts, act, spec=spec)
         if found:
             return found[0]
         if isinstance(outcome, Failed):
             return outcome.message
-        return declared.claims or {}
+        return static_claims
 
     def _prepare(self, name: str) -> PreparedEnvironment:
         if name not in self._prepared:
@@ -111,13 +112,13 @@ def probe_claims(
         return {}
 
     def act(context: "UnitContext") -> Claims | Failed:
-        def stop(claims: Mapping[str, str]) -> Failed:
+        def record_and_abort(claims: Mapping[str, str]) -> Failed:
             if context.claims_are_empty:
                 claims = dict.fromkeys(claims, ABSENT)
             found.append(claims)
-            return _STOPPED
+            return _ABORT_PLAN
 
-        context.check_claims = stop
+        context.check_claims = record_and_abort
         context.wants_only_claims = True
         outcome = plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
         if found:
@@ -127,8 +128,8 @@ def probe_claims(
     # A separate guard has no request for the unit, so the probe neither checks nor reserves a claim.
     guard = ClaimGuard(executor.invocation.states, executor.recorded)
     prober = replace(executor, claims=guard, warnings=[])
-    place = plan_checkouts(prepared.contents[name], prepared.inputs[name])
-    result = prober.work(unit, place, act, spec=spec)
+    checkouts = plan_checkouts(prepared.contents[name], prepared.inputs[name])
+    result = prober.work(unit, checkouts, act, spec=spec)
     if isinstance(result, Failed):
         return replace(result, started=False)
     return result

@@ -42,31 +42,34 @@ class PolicyCheck(Struct, frozen=True):
 
     def check(self, planned: Planned, context: UnitContext) -> Failed | None:
         """Check a plan that will not be applied. A policy without its credentials is skipped."""
-        return self._run(planned, context, PolicyOutcome.SKIPPED)
+        return self._run_all(planned, context, without_credentials=PolicyOutcome.SKIPPED)
 
     def enforce(
         self, planned: Planned, context: UnitContext, permission: Permission
     ) -> Failed | tuple[PolicyResult, ...]:
         """Check the plan that is about to be applied. Return the results, unless a policy denies the plan."""
-        if failed := self._run(planned, context, PolicyOutcome.FAIL):
+        if failed := self._run_all(planned, context, without_credentials=PolicyOutcome.FAIL):
             return failed
         if permission.waives_policies(planned, self.results[self.unit]):
             self.results[self.unit] = with_waivers(self.results[self.unit])
         results = self.results[self.unit]
         context.warnings.extend(policy_warnings(self.environment.name, self.unit, results))
-        return denial(results) or results
+        if denied := denial(results):
+            return denied
+        return results
 
-    def _run(self, planned: Planned, context: UnitContext, without_credentials: PolicyOutcome) -> Failed | None:
+    def _run_all(self, planned: Planned, context: UnitContext, without_credentials: PolicyOutcome) -> Failed | None:
         """Run all policies. `context` is the unit's, whose masker knows the plan's sensitive values."""
         if planned.document is None:
             message = "the driver has the capability `policy`, but its plan has no document"
-            return Failed(FailureCategory.DRIVER_ERROR, True, message, started=False)
+            return Failed(FailureCategory.DRIVER_ERROR, retryable=True, message=message, started=False)
         results: dict[object, PolicyResult] = {}
         versions = self.versions if planned.document else ()
         for version in versions:
             outcome, output = self._run_policy(version, planned.document, context, without_credentials)
             if context.cancellation.cancelled:
-                return Failed(FailureCategory.START, True, "the run was cancelled during a policy check", started=False)
+                message = "the run was cancelled during a policy check"
+                return Failed(FailureCategory.START, retryable=True, message=message, started=False)
             policy = version.policy
             commit = version.content.commit
             result = PolicyResult(policy.name, policy.enforcement, outcome, commit, output, version.origin)
@@ -83,7 +86,7 @@ class PolicyCheck(Struct, frozen=True):
         output = _Output(context.sink)
         context.sink(f"Checking policy {self._label(version)}")
         if error := admission_error(policy, self.environment):
-            return PolicyOutcome.FAIL, output.ending_with(error.diagnostic.message)
+            return PolicyOutcome.FAIL, output.finish(error.diagnostic.message)
         machine = machine_variables(policy.spec, self.invocation.workspace.config.runner_variables)
         secrets = project_secrets(self.invocation.workspace, self.environment.name)
         admitted = admit_unit(policy.spec, self.invocation.workspace.environ, secrets, machine=machine)
@@ -91,7 +94,7 @@ class PolicyCheck(Struct, frozen=True):
         if isinstance(context.masker, DisplayMasker):
             context.masker.hide_variables(likely_secrets(admitted.variables))
         if missing := admitted.failure():
-            return without_credentials, output.ending_with(missing.message)
+            return without_credentials, output.finish(missing.message)
         return self._run_program(version, document, context, admitted, output)
 
     def _label(self, version: PolicyVersion) -> str:
@@ -106,30 +109,32 @@ class PolicyCheck(Struct, frozen=True):
         policy = version.policy
         try:
             with self.slots.secondary().slot() as slot, private_folder() as temporary:
-                place = version.place(self.invocation.workspace)
-                checkouts = slot.prepare(place, check_filters=policy.files is not None)
-                own = self._context(context, admitted, checkouts[MAIN], temporary, output.add)
-                own.roots = place.roots(checkouts)
-                own.deadline = min(time.monotonic() + policy.timeout.total_seconds(), context.deadline or math.inf)
+                layout = version.place(self.invocation.workspace)
+                directories = slot.prepare(layout, check_filters=policy.files is not None)
+                policy_context = self._policy_context(context, admitted, directories[MAIN], temporary, output.add)
+                policy_context.roots = layout.roots(directories)
+                policy_deadline = time.monotonic() + policy.timeout.total_seconds()
+                policy_context.deadline = min(policy_deadline, context.deadline or math.inf)
                 plan_file = temporary / "plan.json"
                 plan_file.touch(mode=0o600)  # the plan contains sensitive values
                 plan_file.write_bytes(document)
                 argv = arguments(policy.spec["command"])
-                result = own.run(with_script_file(argv, temporary))
+                result = policy_context.run(with_script_file(argv, temporary))
         except (NylError, OSError) as problem:
-            return PolicyOutcome.FAIL, output.ending_with(context.masker.mask(f"the check could not start: {problem}"))
+            return PolicyOutcome.FAIL, output.finish(context.masker.mask(f"the check could not start: {problem}"))
         output.text = context.masker.mask(output.text)  # the program may have printed a value before masking it
         reason = interruption_reason(argv[0], result, policy.timeout)
         if reason is None and result.exit_code == 0:
-            return PolicyOutcome.PASS, output.ending_with("")
-        if result.timed_out and own.deadline == context.deadline:
+            return PolicyOutcome.PASS, output.finish()
+        has_unit_deadline = policy_context.deadline == context.deadline
+        if result.timed_out and has_unit_deadline:
             reason = f"the unit's timeout expired while {argv[0]} ran"
         if not reason and not output.text:
             reason = f"{argv[0]} exited with code {result.exit_code}"
-        return PolicyOutcome.FAIL, output.ending_with(reason or "")
+        return PolicyOutcome.FAIL, output.finish(reason or "")
 
-    def _context(
-        self, unit: UnitContext, admitted: Admitted, checkout: Path, temporary: Path, sink: Callable[[str], None]
+    def _policy_context(
+        self, context: UnitContext, admitted: Admitted, checkout: Path, temporary: Path, sink: Callable[[str], None]
     ) -> UnitContext:
         variables = {
             "PYTHONUNBUFFERED": "1",
@@ -145,7 +150,7 @@ class PolicyCheck(Struct, frozen=True):
             sink(line.replace(f"{temporary}/", ""))
 
         return UnitContext(
-            checkout, temporary, variables, masker=unit.masker, sink=show, cancellation=unit.cancellation
+            checkout, temporary, variables, masker=context.masker, sink=show, cancellation=context.cancellation
         )
 
 
@@ -160,7 +165,7 @@ class _Output(Struct):
         if len(self.text) <= MAX_OUTPUT:
             self.text += f"{line}\n"
 
-    def ending_with(self, reason: str) -> str:
+    def finish(self, reason: str = "") -> str:
         """Return at most MAX_OUTPUT characters, which include nyl's own explanation of a failure."""
         if reason:
             self.show(reason)

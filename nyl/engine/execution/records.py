@@ -61,9 +61,9 @@ class RunFacts(Struct, frozen=True):
     """None if the invocation has no approvals."""
     reapply: Data = {}
     """Who forced units with --reapply, and why."""
-    secret_values: Callable[[], Collection[str]] = tuple
+    secret_values: Callable[[], Collection[str]] = lambda: ()
     """Returns the GitHub secrets that stored documents locate."""
-    secret_variables: Callable[[], Collection[str]] = tuple
+    secret_variables: Callable[[], Collection[str]] = lambda: ()
     """Returns the names of the variables that have the value of a GitHub secret."""
     with_secret_versions: Callable[[str, Receipt], Receipt] = lambda _unit, receipt: receipt
     """Completes the receipt of a unit that this run has executed."""
@@ -96,8 +96,9 @@ def desired_document(
     uid = recorded.unit.uid if recorded else None
     # A new incarnation must not inherit the resources or names of one that was torn down.
     continued = recorded if uid else None
+    identity = UnitIdentity(facts.environment, unit.name, uid or new_id(), rendered.api_version, rendered.kind)
     document = DesiredUnit(
-        unit=UnitIdentity(facts.environment, unit.name, uid or new_id(), rendered.api_version, rendered.kind),
+        unit=identity,
         lifecycle=LifecycleState.ACTIVE,
         source_commit=facts.source_commit,
         source_revision=facts.source_revision,
@@ -175,8 +176,8 @@ def step_warnings(
     facts = RunFacts.dry_run(prepared.name, prepared.source)
     for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
-        is_kept = not changed_without_running(recorded, document)
-        if warning := prepared.step_files.warning(recorded, document, is_kept=is_kept):
+        keeps_recorded_commit = not changed_without_running(recorded, document)
+        if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
             yield warning
 
 
@@ -328,10 +329,12 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
 def _equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
     """Compare two documents, ignoring the commit or run from which their producers' receipts were read."""
     comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
-    return comparable == document and _receipts(recorded.provenance) == _receipts(document.provenance)
+    if comparable != document:
+        return False
+    return _without_commit_and_run(recorded.provenance) == _without_commit_and_run(document.provenance)
 
 
-def _receipts(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:
+def _without_commit_and_run(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:
     return {pointer: replace(origin, observed_commit=None, run=None) for pointer, origin in provenance.items()}
 
 

@@ -40,22 +40,11 @@ class PendingRotation(Struct, frozen=True):
 
     def reapply_warning(self, failures: Mapping[str, Condition], *, can_redeploy: bool) -> Diagnostic:
         """Return the warning for units that keep an old value. The rotation may have caused the `failures`."""
-        environment = self.prepared.name
         reapplied = self._with_failed_producers(failures)
-        blocked = [name for name, condition in failures.items() if not condition.retryable]
-        steps = [command("recover", environment, unit=name, retry=True, reason=_REASON) for name in blocked]
-        fix = Sentence(self._run, listed([*steps, self._reapply(reapplied)]))
-        if failures:
-            fix = Sentence(fix, ", then ", command("reconcile", environment, local=self.is_local))
-            fix = Sentence(fix, f", because {enumerated(failures)} may have failed with the new value")
-        if unrecorded := with_rejected_state(failures):
-            fix = Sentence(f"first {import_step(unrecorded)}; then ", fix)
-        if self.redeploys and self.unmerged:
-            fix = Sentence("merge the new value into the default branch first; to deploy it without that, ", fix)
-        if held := [each.unit for each in self.obstacles if each.response is Response.HELD]:
-            resume = f"resume {enumerated(dict.fromkeys(held))} first, so that all units get the new value together"
-            fix = Sentence(resume, "; otherwise, ", fix)
-        repeated = dict.fromkeys((*reapplied, *blocked))
+        to_recover = [name for name, condition in failures.items() if not condition.retryable]
+        fix = self._commands(reapplied, to_recover, failures)
+        fix = self._with_earlier_steps(fix, failures)
+        repeated = dict.fromkeys((*reapplied, *to_recover))
         if one_offs := [name for name in repeated if is_one_off(self.prepared.units[name])]:
             fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
         # Versions have no order, and someone may have deployed a rotation before merging it.
@@ -63,21 +52,40 @@ class PendingRotation(Struct, frozen=True):
         if can_redeploy and not self.redeploys:
             fix = Sentence(fix, "; to deploy rotations automatically, set `redeploy = true` under [secrets]")
         message = self._message
-        if self.redeploys and (reasons := list(self._reasons())):
+        if self.redeploys and (reasons := list(self._reasons_not_redeployed())):
             message += f". `secrets.redeploy` does not run them, because {' and '.join(reasons)}."
             message += " A unit that runs for another reason still receives the new value."
-        return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, environment)
+        return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, self.prepared.name)
 
     def promoted_warning(self) -> Diagnostic:
         """Return the warning for units that the next reconcile runs, in an environment that no merge deploys."""
         environment = self.prepared.name
         fix = Sentence(
-            self._run, command("reconcile", environment), ", because a merge deploys no promoted environment"
+            self._opening_words, command("reconcile", environment), ", because a merge deploys no promoted environment"
         )
         return Diagnostic(Code.SECRET_ROTATED, self._message, fix, Severity.WARNING, environment)
 
+    def _commands(self, reapplied: list[str], to_recover: list[str], failures: Mapping[str, Condition]) -> Sentence:
+        environment = self.prepared.name
+        recoveries = [command("recover", environment, unit=name, retry=True, reason=_REASON) for name in to_recover]
+        fix = Sentence(self._opening_words, listed([*recoveries, self._reapply(reapplied)]))
+        if failures:
+            fix = Sentence(fix, ", then ", command("reconcile", environment, local=self.is_local))
+            fix = Sentence(fix, f", because {enumerated(failures)} may have failed with the new value")
+        return fix
+
+    def _with_earlier_steps(self, fix: Sentence, failures: Mapping[str, Condition]) -> Sentence:
+        if rejected := with_rejected_state(failures):
+            fix = Sentence(f"first {import_step(rejected)}; then ", fix)
+        if self.redeploys and self.unmerged:
+            fix = Sentence("merge the new value into the default branch first; to deploy it without that, ", fix)
+        if held := [each.unit for each in self.obstacles if each.response is Response.HELD]:
+            resume = f"resume {enumerated(dict.fromkeys(held))} first, so that all units get the new value together"
+            fix = Sentence(resume, "; otherwise, ", fix)
+        return fix
+
     @property
-    def _run(self) -> str:
+    def _opening_words(self) -> str:
         return "after the merge, run " if self.is_proposed else "run "
 
     @property
@@ -86,7 +94,7 @@ class PendingRotation(Struct, frozen=True):
         units = enumerated(dict.fromkeys(each.unit for each in self.secrets))
         return f"{self.file} has a different value for {keys} than these units last ran with: {units}"
 
-    def _reasons(self) -> Iterator[str]:
+    def _reasons_not_redeployed(self) -> Iterator[str]:
         yield from dict.fromkeys(f"{each.unit} {_OBSTACLES[each.response]}" for each in self.obstacles)
         if self.unmerged:
             keys = enumerated(sorted(self.unmerged))
@@ -95,13 +103,15 @@ class PendingRotation(Struct, frozen=True):
     def _with_failed_producers(self, failed: Collection[str]) -> list[str]:
         """Return the units with an old value, and the failed ones that would block them."""
         units = self.prepared.units
-        named = {each.unit for each in self.secrets}
-        needed = set[str]().union(*(reachable(name, lambda each: units[each].needs) for name in named))
-        selected = named | needed.intersection(failed)
+        outdated = {each.unit for each in self.secrets}
+        producers: set[str] = set()
+        for name in outdated:
+            producers.update(reachable(name, lambda each: units[each].needs))
+        selected = outdated | producers.intersection(failed)
         return [name for name in self.prepared.order if name in selected]
 
     def _reapply(self, names: list[str]) -> CommandLine:
-        approved = [name for name in names if _is_approved_by_name(self.prepared.units[name])]
+        approved = [name for name in names if _gets_approve_option(self.prepared.units[name])]
         return command(
             "reconcile",
             self.prepared.name,
@@ -118,7 +128,7 @@ def is_one_off(unit: CheckedUnit) -> bool:
     return unit.is_script and recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE
 
 
-def _is_approved_by_name(unit: CheckedUnit) -> bool:
+def _gets_approve_option(unit: CheckedUnit) -> bool:
     """A unit with an approval policy and a plan waits instead, because the reader has not seen that plan."""
     needs_review = unit.rendered.approval is not None and unit.reports_digest
     return needs_approval_to_rerun(unit) and not needs_review

@@ -44,27 +44,27 @@ class Rotations:
     def __init__(self, invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot) -> None:
         self._workspace = invocation.workspace
         self._prepared = prepared
-        self._snapshot = snapshot
-        self._proposed = _proposed_commit(invocation, prepared)
-        self._file = SecretsFile(self._workspace, prepared.name, self._proposed)
-        self._keys = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
+        self._state = snapshot
+        self._commit_under_review = _find_commit_under_review(invocation, prepared)
+        self._file = SecretsFile(self._workspace, prepared.name, self._commit_under_review)
+        self._keys_by_unit = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
         # Read now, so that no file or fetch can come between a unit's execution and its receipt.
-        self._current = self._file.current
+        self._current_file = self._file.current
         self._unrecorded_versions = self._versions_in_source_commits()
         self._old_at_start = [
-            each for name in self._keys for each in self._old_secrets(name, snapshot.observed.get(name))
+            each for name in self._keys_by_unit for each in self._old_secrets(name, snapshot.observed.get(name))
         ]
         self._redeploys = self._workspace.config.secrets.redeploy
 
     def check_file(self) -> list[Diagnostic]:
         """Raise NYL-SECRET-OUTDATED if the checkout would deploy replaced secrets. Return the warnings about it."""
         # A leaving unit needs its secrets for the teardown.
-        keys = recorded_keys(self._snapshot, self._snapshot.desired).union(*self._keys.values())
-        if self._proposed or not keys:
+        keys = recorded_keys(self._state, self._state.desired).union(*self._keys_by_unit.values())
+        if self._commit_under_review or not keys:
             return []
         source = self._prepared.source
         self._file.check_source(source, keys)
-        self._file.check_deployed(self._snapshot.observed.values(), keys)
+        self._file.check_deployed(self._state.observed.values(), keys)
         warnings = self._file.upstream_warnings(keys)
         if source.snapshot is None:  # --worktree requests the uncommitted changes
             warnings += self._file.uncommitted_warnings()
@@ -90,15 +90,15 @@ class Rotations:
 
     def redeployed_keys(self, unit: str, observed: ObservedUnit | None) -> tuple[str, ...]:
         """Return the rotated secrets for which `secrets.redeploy` runs a unit again."""
-        if not self._redeploys or unit not in self._keys:
+        if not self._redeploys or unit not in self._keys_by_unit:
             return ()
         return tuple(each.key for each in self._old_secrets(unit, observed) if self._can_redeploy(each))
 
     def with_versions(self, unit: str, receipt: Receipt) -> Receipt:
         """Add the versions of a unit's secrets to its new receipt, and those that other units have yet to receive."""
-        current = self._current
+        current = self._current_file
         pending = {each.key for each in self._old_at_start if each.unit != unit}
-        versions = current.versions(self._keys.get(unit, ()))
+        versions = current.versions(self._keys_by_unit.get(unit, ()))
         return replace(receipt, secret_versions=versions, reported_rotations=current.versions(pending))
 
     def warnings(
@@ -110,12 +110,12 @@ class Rotations:
         is_status: bool = False,
     ) -> tuple[Diagnostic, ...]:
         """Return a warning about the units that keep an old value, and one about a rotation that no merge deploys."""
-        names = [name for name in self._prepared.order if name in self._keys and name not in reapplied]
+        names = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
         old = [each for name in names for each in self._old_secrets(name, ledger.observed_of(name))]
         redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
         running = {each.unit for each in redeployed}
-        override_remains = self._override_remains(is_status=is_status)
-        needs_reapply = _needs_reapply_at_override if override_remains else _needs_reapply
+        stays_at_kept_commit = self._stays_at_kept_commit(is_status=is_status)
+        needs_reapply = _needs_reapply_at_kept_commit if stays_at_kept_commit else _needs_reapply
         remaining = [
             each
             for each in old
@@ -124,30 +124,32 @@ class Rotations:
         ]
         warnings = self._reapply_warnings(remaining, _failures(resolutions, ledger))
         # Merging a pull request does not deploy a promoted environment.
-        if redeployed and self._proposed and self._prepared.environment.source.promotion_path:
-            warnings.append(self._pending(redeployed).promoted_warning())
-        return self._with_deployed_commit(warnings, override_remains=override_remains)
+        if redeployed and self._commit_under_review and self._prepared.environment.source.promotion_path:
+            warnings.append(self._warning_facts(redeployed).promoted_warning())
+        return self._with_deployed_commit(warnings, stays_at_kept_commit=stays_at_kept_commit)
 
-    def _override_remains(self, *, is_status: bool) -> bool:
+    def _stays_at_kept_commit(self, *, is_status: bool) -> bool:
         """Return whether the report describes an environment whose units all stay at a rollback or a hotfix."""
-        version = kept_version(self._prepared.environment, self._snapshot.override)
+        kept = kept_version(self._prepared.environment, self._state.override)
         # Except for a pull request's plan, a plan or a run replaces that version with its own source commit.
-        return version is not None and version.is_complete and (is_status or self._proposed is not None)
+        return kept is not None and kept.is_complete and (is_status or self._commit_under_review is not None)
 
     def _reapply_warnings(self, remaining: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
-        named = [each for each in remaining if self._is_worth_naming(each, failures)]
-        if not named:
+        reported = [each for each in remaining if self._needs_warning(each, failures)]
+        if not reported:
             return []
-        affected = self._affected({each.key for each in named}, failures)
-        return [self._pending(named).reapply_warning(affected, can_redeploy=any(map(self._can_redeploy, named)))]
+        related = self._related_failures({each.key for each in reported}, failures)
+        facts = self._warning_facts(reported)
+        return [facts.reapply_warning(related, can_redeploy=any(map(self._can_redeploy, reported)))]
 
-    def _with_deployed_commit(self, warnings: list[Diagnostic], *, override_remains: bool) -> tuple[Diagnostic, ...]:
+    def _with_deployed_commit(
+        self, warnings: list[Diagnostic], *, stays_at_kept_commit: bool
+    ) -> tuple[Diagnostic, ...]:
         """Add options such as `--source HOTFIX` to the fixes, so that they deploy the secret but no other version."""
-        if override_remains:
-            state = self._snapshot
-            return tuple(
-                keeping_version(each, self._prepared.environment, state.override, state.desired) for each in warnings
-            )
+        if stays_at_kept_commit:
+            environment = self._prepared.environment
+            state = self._state
+            return tuple(keeping_version(each, environment, state.override, state.desired) for each in warnings)
         # Otherwise, the fixes select the same source as this command.
         source = self._prepared.source
         options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
@@ -159,7 +161,7 @@ class Rotations:
             return
         recorded = observed.receipt.secret_versions
         deployed = recorded or self._unrecorded_versions.get(name, {})
-        for key, version in self._current.versions(self._keys[name] & deployed.keys()).items():
+        for key, version in self._current_file.versions(self._keys_by_unit[name] & deployed.keys()).items():
             if version != deployed[key]:
                 response = self._response(self._prepared.units[name], key, is_recorded=bool(recorded))
                 yield OldSecret(name, key, deployed[key], response)
@@ -168,7 +170,7 @@ class Rotations:
         # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
         if key not in unit.rendered.secrets.values():
             return Response.IGNORES
-        desired = self._snapshot.desired.get(unit.name)
+        desired = self._state.desired.get(unit.name)
         if desired is not None and desired.hold is not None:
             return Response.HELD
         if unit.rendered.kind == IMAGE_KIND:
@@ -176,41 +178,42 @@ class Rotations:
         if recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE:
             return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE
         # The unit received the checkout's secrets, which are its source commit's only if the environment runs HEAD.
-        if not is_recorded and self._prepared.environment.source != EnvironmentSource():
+        runs_head = self._prepared.environment.source == EnvironmentSource()
+        if not is_recorded and not runs_head:
             return Response.UNKNOWN
         return Response.RUNS
 
     def _can_redeploy(self, secret: OldSecret) -> bool:
-        return secret.response is Response.RUNS and secret.key not in self._withheld
+        return secret.response is Response.RUNS and secret.key not in self._keys_not_redeployed
 
     @cached_property
-    def _withheld(self) -> set[str]:
+    def _keys_not_redeployed(self) -> set[str]:
         """Decided once, so that a run does not change its mind after some units have received the new value."""
-        return withheld_keys(self._old_at_start, self._unmerged)
+        return withheld_keys(self._old_at_start, self._unmerged_keys)
 
     @cached_property
-    def _unmerged(self) -> set[str]:
-        keys = set[str]().union(*self._keys.values())
+    def _unmerged_keys(self) -> set[str]:
+        keys = set[str]().union(*self._keys_by_unit.values())
         return keys - self._file.merged_keys(self._prepared.source, keys)
 
     def _versions_in_source_commits(self) -> dict[str, dict[str, str]]:
         """Return the versions for the units whose receipts have none, such as those of earlier releases."""
         commits = {}
-        for name in self._keys.keys() & self._snapshot.desired.keys() & self._snapshot.observed.keys():
-            receipt = self._snapshot.observed[name].receipt
+        for name in self._keys_by_unit.keys() & self._state.desired.keys() & self._state.observed.keys():
+            receipt = self._state.observed[name].receipt
             if receipt is not None and not receipt.secret_versions:
-                commits[name] = self._snapshot.desired[name].source_commit
+                commits[name] = self._state.desired[name].source_commit
         self._file.fetch(commits.values())
-        return {name: self._file.at(commit).versions(self._keys[name]) for name, commit in commits.items()}
+        return {name: self._file.at(commit).versions(self._keys_by_unit[name]) for name, commit in commits.items()}
 
-    def _is_worth_naming(self, secret: OldSecret, failed: Collection[str]) -> bool:
+    def _needs_warning(self, secret: OldSecret, failed: Collection[str]) -> bool:
         """Return whether to warn about an old secret. A unit that may never run again is usually named only once."""
         # The branch under review is behind. It does not undo the rotation.
-        if self._proposed and secret.key in self._file.replaced_keys(self._prepared.source):
+        if self._commit_under_review and secret.key in self._file.replaced_keys(self._prepared.source):
             return False
         unit = self._prepared.units[secret.unit]
         may_never_rerun = is_one_off(unit) or secret.key not in unit.rendered.secrets.values()
-        if not (may_never_rerun and self._was_reported(secret.key)):
+        if not may_never_rerun or not self._was_reported(secret.key):
             return True
         # The reminder continues while the unit blocks the rotation, or another unit fails with the new value.
         if self._redeploys and secret in obstacles(self._old_at_start):
@@ -220,42 +223,44 @@ class Rotations:
 
     def _was_reported(self, key: str) -> bool:
         """Return whether an earlier deployment has reported a key's rotation, or the reminder has expired."""
-        current = self._current
+        current = self._current_file
         if current.modified and self._workspace.clock.now() - current.modified > _REMINDER:
             return True
         version = current.versions([key])[key]
-        receipts = (each.receipt for each in self._snapshot.observed.values() if each.receipt)
+        receipts = (each.receipt for each in self._state.observed.values() if each.receipt)
         return any(receipt.reported_rotations.get(key) == version for receipt in receipts)
 
-    def _affected(self, keys: set[str], failures: Mapping[str, Condition]) -> dict[str, Condition]:
+    def _related_failures(self, keys: set[str], failures: Mapping[str, Condition]) -> dict[str, Condition]:
         """Return the failures of the units that use these keys, and of their dependents."""
         units = self._prepared.units
-        readers = {name for name, requested in self._keys.items() if requested & keys}
+        readers = {name for name, requested in self._keys_by_unit.items() if requested & keys}
         return {name: failures[name] for name in failures if reachable(name, lambda each: units[each].needs) & readers}
 
-    def _pending(self, secrets: list[OldSecret]) -> PendingRotation:
+    def _warning_facts(self, secrets: list[OldSecret]) -> PendingRotation:
         keys = {each.key for each in secrets}
         return PendingRotation(
             self._prepared,
             self._file.name,
             tuple(secrets),
-            is_proposed=self._proposed is not None,
+            is_proposed=self._commit_under_review is not None,
             is_local=self._workspace.is_local,
             redeploys=self._redeploys,
             obstacles=tuple(each for each in obstacles(self._old_at_start) if each.key in keys),
-            unmerged=frozenset(keys & self._unmerged),
+            unmerged=frozenset(keys & self._unmerged_keys),
         )
 
 
-def _proposed_commit(invocation: Invocation, prepared: PreparedEnvironment) -> str | None:
+def _find_commit_under_review(invocation: Invocation, prepared: PreparedEnvironment) -> str | None:
     """Return the commit under review. Once merged, its secrets also apply to environments that run another commit."""
     if prepared.source.is_proposal:
         return prepared.source.commit
     workspace = invocation.workspace
-    return workspace.updated_merge or (workspace.head if invocation.base_branch else None)
+    if workspace.updated_merge:
+        return workspace.updated_merge
+    return workspace.head if invocation.base_branch else None
 
 
-def _needs_reapply_at_override(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
+def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
     """Return whether --reapply would repeat a unit from the rollback or hotfix, even if it differs from the source."""
     recorded = ledger.snapshot.desired.get(unit.name)
     if recorded is None or recorded.hold is not None or recorded.lifecycle is not LifecycleState.ACTIVE:

@@ -94,7 +94,7 @@ class Dispatcher:
 
         self._pool = ThreadPoolExecutor(slots, thread_name_prefix="nyl-slot")
         self._futures: dict[str, Future[None]] = {}
-        self._ended: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()
+        self._results: queue.SimpleQueue[Ended | Evaluated] = queue.SimpleQueue()
         self._slots = slots
         self._timeouts: dict[str, timedelta] = {}
         self._began: dict[str, Instant] = {}
@@ -160,7 +160,7 @@ class Dispatcher:
         if wait:
             self._wait_for_first(results, cancellation, patience)
         self._wait_for_more(results, linger)
-        while not self._ended.empty():
+        while not self._results.empty():
             self._collect(results, 0)
         return results
 
@@ -185,7 +185,7 @@ class Dispatcher:
 
     def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
         with suppress(queue.Empty):
-            ended = self._ended.get(timeout=seconds)
+            ended = self._results.get(timeout=seconds)
             del self._futures[ended.unit]
             del self._began[ended.unit]
             self.succeeded.pop(ended.unit, None)
@@ -196,9 +196,9 @@ class Dispatcher:
         try:
             evaluation()
         except Exception as error:
-            self._ended.put(Evaluated(name, error))
+            self._results.put(Evaluated(name, error))
         else:
-            self._ended.put(Evaluated(name))
+            self._results.put(Evaluated(name))
 
     def _work(self, started: Started) -> None:
         self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason, started.changed))
@@ -220,11 +220,11 @@ class Dispatcher:
         self._listener(UnitEnded(started.environment, ended.unit, ended.result, ended.seconds, ended.error))
         if isinstance(outcome, Succeeded):
             self.succeeded[ended.unit] = ended
-        self._ended.put(ended)
+        self._results.put(ended)
 
 
 @dataclass
-class _Dispatch:
+class _Wave:
     """The units of one agenda that wait for a slot, ordered by how many units had to run before them, then by name."""
 
     agenda: Agenda
@@ -274,11 +274,11 @@ class Scheduler:
         self._listener = listener
         self._cancellation = cancellation
         self._lookahead = Lookahead(concurrency)
-        self._withdrawn: set[str] = set()
+        self._revoked_records: set[str] = set()
         """The units whose start records the next push removes."""
         self._must_push = False
         """Whether a result or a withdrawn start is waiting for a push."""
-        self._before: dict[str, DesiredUnit | None] = {}
+        self._replaced_documents: dict[str, DesiredUnit | None] = {}
         """The documents that the start records replaced in the ledger, so that a start can be undone."""
         self.outcome = RunOutcome()
 
@@ -290,25 +290,25 @@ class Scheduler:
             if not ready:
                 break
             self._listener(WaveStarted(self.facts.environment, len(ready), agenda.done(ended), agenda.total(ended)))
-            dispatch = self._run_wave(agenda, ready)
+            wave = self._run_wave(agenda, ready)
             # Results stay unrecorded only if their push failed. That ends the run, so nothing is left to decide.
             if not self.outcome.unrecorded:
-                agenda.renew([*dispatch.depths, *agenda.ledger.holds])
+                agenda.renew([*wave.depths, *agenda.ledger.holds])
         return self.outcome
 
-    def _run_wave(self, agenda: Agenda, ready: Iterable[str]) -> _Dispatch:
+    def _run_wave(self, agenda: Agenda, ready: Iterable[str]) -> _Wave:
         """Run the ready units and all that they unblock."""
         with Dispatcher(self._concurrency, self._clock, self._listener) as dispatcher:
-            dispatch = _Dispatch(agenda, dispatcher)
-            dispatch.enqueue(ready)
+            wave = _Wave(agenda, dispatcher)
+            wave.enqueue(ready)
             try:
-                self._drain(dispatch)
+                self._drain(wave)
             except Exception:
                 # Record the results of the running units first, or the next run would find them uncertain.
-                self._stop(dispatch)
-                self._drain(dispatch)
+                self._stop(wave)
+                self._drain(wave)
                 raise
-        return dispatch
+        return wave
 
     def extend_lease(self, timeout: timedelta, ledger: Ledger) -> bool:
         """Extend the lease for work that has no effects and so no start record. Return whether it may start."""
@@ -316,7 +316,7 @@ class Scheduler:
         if self._stopping:
             return False
         deadline = self._clock.now() + timeout + self._resolution_timeout + self._grace
-        return self._send(Batch({}, {}, deadline), ledger)
+        return self._send(Batch(checkpoints={}, starting={}, deadline=deadline), ledger)
 
     @property
     def _stopping(self) -> bool:
@@ -325,49 +325,49 @@ class Scheduler:
         cannot_record = outcome.expired or outcome.interruption is not None
         return must_stop or cannot_record
 
-    def _drain(self, dispatch: _Dispatch) -> None:
+    def _drain(self, wave: _Wave) -> None:
         """Collect results, decide on the units that they unblock, push and start, until nothing is left."""
-        while dispatch.waiting or dispatch.dispatcher.pending or self._must_push:
-            finished = self._collect(dispatch)
-            self._check_stop(dispatch)
+        while wave.waiting or wave.dispatcher.pending or self._must_push:
+            finished = self._collect(wave)
+            self._check_stop(wave)
             for name in finished:
-                self._advance(name, dispatch)
+                self._advance(name, wave)
             names: list[str] = []
-            while self._has_room(dispatch, len(names)):
-                names.append(dispatch.dequeue())
-            self._push_and_start(names, dispatch)
+            while self._has_room(wave, len(names)):
+                names.append(wave.dequeue())
+            self._push_and_start(names, wave)
 
-    def _collect(self, dispatch: _Dispatch) -> list[str]:
+    def _collect(self, wave: _Wave) -> list[str]:
         """Record and return the finished units, waiting for one if there is nothing else to do."""
-        has_work = self._must_push or self._has_room(dispatch)
-        results = dispatch.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._lookahead.linger)
+        has_work = self._must_push or self._has_room(wave)
+        results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._lookahead.linger)
         for result in results:
             if isinstance(result, Ended):
-                self._record_result(result, dispatch.agenda)
+                self._record_result(result, wave.agenda)
         for result in results:
             # Raise only after the loop above, so that a failed evaluation loses no result.
             if isinstance(result, Evaluated):
-                del dispatch.evaluations[result.unit]
-                if result.error is not None and not dispatch.stopped:
+                del wave.evaluations[result.unit]
+                if result.error is not None and not wave.stopped:
                     raise result.error
         return [result.unit for result in results]
 
-    def _advance(self, name: str, dispatch: _Dispatch) -> None:
+    def _advance(self, name: str, wave: _Wave) -> None:
         """Queue the units that waited only for `name`."""
-        if dispatch.stopped:
+        if wave.stopped:
             return
-        unblocked = dispatch.agenda.advance(name)
-        dispatch.evaluations |= unblocked.deferred
+        unblocked = wave.agenda.advance(name)
+        wave.evaluations |= unblocked.deferred
         ready = (unit for unit in unblocked.ready if unit not in self.outcome.ended)
-        dispatch.enqueue([*ready, *unblocked.deferred], dispatch.depths[name] + 1)
+        wave.enqueue([*ready, *unblocked.deferred], wave.depths[name] + 1)
         if unblocked.stops:
-            self._stop(dispatch)
+            self._stop(wave)
 
-    def _has_room(self, dispatch: _Dispatch, starting: int = 0) -> bool:
+    def _has_room(self, wave: _Wave, starting: int = 0) -> bool:
         """Return whether a unit is waiting, and a slot is free beside those of the `starting` units."""
-        return bool(dispatch.waiting) and dispatch.dispatcher.pending + starting < self._concurrency
+        return bool(wave.waiting) and wave.dispatcher.pending + starting < self._concurrency
 
-    def _check_stop(self, dispatch: _Dispatch) -> None:
+    def _check_stop(self, wave: _Wave) -> None:
         """Stop if the run was cancelled, its lease has expired, or a unit has failed under --fail-fast."""
         self.outcome.cancelled = self._cancellation.cancelled
         if not self.outcome.expired:
@@ -375,23 +375,23 @@ class Scheduler:
             self.outcome.expired = self._clock.now() > self._session.lease.deadline
         if self._fail_fast and self.outcome.stopped_by is None:
             # Ask the dispatcher, because a unit can fail during the push that records the next start.
-            self.outcome.stopped_by = next(iter(dispatch.dispatcher.unsuccessful), None)
-        if self._stopping or dispatch.stopped:
-            self._stop(dispatch)
+            self.outcome.stopped_by = next(iter(wave.dispatcher.unsuccessful), None)
+        if self._stopping or wave.stopped:
+            self._stop(wave)
 
-    def _stop(self, dispatch: _Dispatch) -> None:
+    def _stop(self, wave: _Wave) -> None:
         """Start no more units. Those that are running continue, and their results are still recorded."""
-        dispatch.stopped = True
-        dispatch.waiting.clear()
-        withdrawn = dispatch.dispatcher.withdraw()
-        for name in withdrawn.difference(dispatch.evaluations):
-            self._undo_start(name, dispatch.agenda)
+        wave.stopped = True
+        wave.waiting.clear()
+        withdrawn = wave.dispatcher.withdraw()
+        for name in withdrawn.difference(wave.evaluations):
+            self._undo_start(name, wave.agenda)
 
     def _undo_start(self, name: str, agenda: Agenda) -> None:
         """Restore the document of a unit that was dispatched but had no effect."""
         self._revoke_record(name)
         self.outcome.dispatched.remove(name)
-        before = self._before.pop(name)
+        before = self._replaced_documents.pop(name)
         if before is None:
             del agenda.ledger.desired[name]
         else:
@@ -399,10 +399,10 @@ class Scheduler:
 
     def _revoke_record(self, name: str) -> None:
         # A start record without a result would make the unit uncertain if this run died.
-        self._withdrawn.add(name)
+        self._revoked_records.add(name)
         self._must_push = True
 
-    def _await_approval(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
+    def _record_unapproved_plan(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
         """Handle a driver that made no change because its plan differs from the approved one."""
         self._undo_start(name, agenda)
         agenda.ledger.replanned[name] = outcome.digest
@@ -411,9 +411,9 @@ class Scheduler:
 
     def _record_result(self, ended: Ended, agenda: Agenda) -> None:
         if isinstance(ended.outcome, AwaitingApproval):
-            self._await_approval(ended.unit, ended.outcome, agenda)
+            self._record_unapproved_plan(ended.unit, ended.outcome, agenda)
             return
-        if not _continues(ended, agenda.ledger.observed_of(ended.unit)):
+        if not _teardown_continues(ended, agenda.ledger.observed_of(ended.unit)):
             # A unit in `ended` does not start again in this run.
             self.outcome.ended[ended.unit] = ended
         checkpoint = agenda.checkpoint(ended)
@@ -421,22 +421,22 @@ class Scheduler:
         self.outcome.unrecorded[ended.unit] = checkpoint
         self._must_push = True
 
-    def _push_and_start(self, names: Collection[str], dispatch: _Dispatch) -> None:
+    def _push_and_start(self, names: Collection[str], wave: _Wave) -> None:
         """Push the unrecorded results with the start records of `names`, and then give each name a slot."""
-        starting = {name: dispatch.agenda.begin(name) for name in names if name not in dispatch.evaluations}
-        if not self._push_if_needed(names, starting, dispatch):
+        starting = {name: wave.agenda.begin(name) for name in names if name not in wave.evaluations}
+        if not self._push_if_needed(names, starting, wave):
             # If a unit ran without a start record and this run died, the next run would not know about its effects.
-            self._stop(dispatch)
+            self._stop(wave)
             return
         # The run may have been cancelled, or a unit may have failed, during the push.
-        self._check_stop(dispatch)
+        self._check_stop(wave)
         for name in names:
             if name in starting:
-                self._start_or_withdraw(name, starting[name], dispatch)
-            elif not dispatch.stopped:
-                dispatch.dispatcher.evaluate(name, dispatch.evaluations[name], self._resolution_timeout)
+                self._start_unless_prevented(name, starting[name], wave)
+            elif not wave.stopped:
+                wave.dispatcher.evaluate(name, wave.evaluations[name], self._resolution_timeout)
 
-    def _push_if_needed(self, names: Collection[str], starting: Mapping[str, Started], dispatch: _Dispatch) -> bool:
+    def _push_if_needed(self, names: Collection[str], starting: Mapping[str, Started], wave: _Wave) -> bool:
         """Push with a deadline that covers all running and starting work. Return False if the push failed."""
         resolved_by = self._clock.now() + self._resolution_timeout
         # An evaluation has no start record, and needs a push only to extend the lease.
@@ -447,41 +447,48 @@ class Scheduler:
         timeouts = [started.unit.rendered.timeout for started in starting.values()]
         timeouts += [self._resolution_timeout for name in names if name not in starting]
         # With no unit running, the run resolves, prepares teardowns or writes its transition.
-        due = dispatch.dispatcher.due(timeouts) or resolved_by
-        return self._push(starting, due + self._grace, dispatch)
+        due = wave.dispatcher.due(timeouts) or resolved_by
+        return self._push(starting, due + self._grace, wave)
 
-    def _start_or_withdraw(self, name: str, started: Started, dispatch: _Dispatch) -> None:
+    def _start_unless_prevented(self, name: str, started: Started, wave: _Wave) -> None:
         """Start a unit, unless the run has stopped or the push has brought a hold for it."""
-        ledger = dispatch.agenda.ledger
-        if not dispatch.stopped and not ledger.is_held(name):
-            self._start(started, dispatch)
+        ledger = wave.agenda.ledger
+        if not wave.stopped and not ledger.is_held(name):
+            self._start(started, wave)
             return
         # The session records no start for a unit whose hold it has just read.
-        if name not in ledger.holds:
+        has_start_record = name not in ledger.holds
+        if has_start_record:
             self._revoke_record(name)
-        self._advance(name, dispatch)
+        self._advance(name, wave)
 
-    def _push(self, starting: Mapping[str, Started], deadline: Instant, dispatch: _Dispatch) -> bool:
+    def _push(self, starting: Mapping[str, Started], deadline: Instant, wave: _Wave) -> bool:
         """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
         records = {name: started.document for name, started in starting.items()}
         approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
-        withdrawn = frozenset(self._withdrawn)
-        succeeded = dispatch.dispatcher.succeeded
+        withdrawn = frozenset(self._revoked_records)
+        succeeded = wave.dispatcher.succeeded
 
-        def later() -> dict[str, Checkpoint]:
+        def new_results() -> dict[str, Checkpoint]:
             # Results that arrive while the push is retried would be lost if the job were killed during the outage.
-            return {name: dispatch.agenda.checkpoint(succeeded.pop(name)) for name in list(succeeded)}
+            return {name: wave.agenda.checkpoint(succeeded.pop(name)) for name in list(succeeded)}
 
         batch = Batch(
-            dict(self.outcome.unrecorded), records, deadline, withdrawn, approvals, shortens=True, later=later
+            checkpoints=dict(self.outcome.unrecorded),
+            starting=records,
+            deadline=deadline,
+            withdrawn=withdrawn,
+            approvals=approvals,
+            shortens=True,
+            later=new_results,
         )
         self._must_push = False
-        if not self._send(batch, dispatch.agenda.ledger):
+        if not self._send(batch, wave.agenda.ledger):
             # The push may have arrived although it failed, with start records of units that will not start.
-            self._withdrawn.update(starting)
+            self._revoked_records.update(starting)
             return False
         self.outcome.unrecorded.clear()
-        self._withdrawn.clear()
+        self._revoked_records.clear()
         return True
 
     def _send(self, batch: Batch, ledger: Ledger) -> bool:
@@ -496,17 +503,17 @@ class Scheduler:
         ledger.holds.update(holds)
         return True
 
-    def _start(self, started: Started, dispatch: _Dispatch) -> None:
+    def _start(self, started: Started, wave: _Wave) -> None:
         name = started.unit.name
-        desired = dispatch.agenda.ledger.desired
-        if name not in self._before:  # a waiting teardown starts several times, but is reported once
+        desired = wave.agenda.ledger.desired
+        if name not in self._replaced_documents:  # a waiting teardown starts several times, but is reported once
             self.outcome.dispatched.append(name)
-        self._before[name] = desired.get(name)
+        self._replaced_documents[name] = desired.get(name)
         desired[name] = started.document
-        dispatch.dispatcher.start(started)
+        wave.dispatcher.start(started)
 
 
-def _continues(ended: Ended, before: ObservedUnit | None) -> bool:
+def _teardown_continues(ended: Ended, before: ObservedUnit | None) -> bool:
     """Return whether a waiting teardown continues in this run, which requires that it made progress."""
     outcome = ended.outcome
     if not (isinstance(outcome, Waiting) and outcome.again):

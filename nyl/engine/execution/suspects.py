@@ -22,7 +22,8 @@ def is_suspect(
     has_change: Callable[[str], bool],
 ) -> bool:
     """Return whether a unit has failed, has the only change, or has the only one that explains a failure."""
-    has_other_work = any(name in failing or name in stopped or has_change(name) for name in needs if name != unit)
+    others = (name for name in needs if name != unit)
+    has_other_work = any(name in failing or name in stopped or has_change(name) for name in others)
     if unit in failing or not has_other_work:
         return True
     for consumer in failing:

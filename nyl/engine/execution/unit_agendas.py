@@ -68,9 +68,9 @@ class Executions(Struct, frozen=True):
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
     """Reads the claims of a preview's unit before its start is recorded."""
     is_preview: bool = False
-    _previous: dict[str, DesiredUnit | None] = {}
+    _replaced_documents: dict[str, DesiredUnit | None] = {}
     """The documents that the start records replaced."""
-    _read: dict[str, list[Receipt]] = {}
+    _producer_receipts: dict[str, list[Receipt]] = {}
     """The receipts of each unit's `read_producers` at its start."""
 
     @property
@@ -128,25 +128,25 @@ class Executions(Struct, frozen=True):
         resolution = self.resolver.resolutions[name]
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
-        self._previous[name] = recorded
+        self._replaced_documents[name] = recorded
         producers = map(resolution.producers.get, read_producers(unit.rendered, self.facts.environment))
-        self._read[name] = [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
+        self._producer_receipts[name] = [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
         document = desired_document(self.facts, unit, resolution, recorded)
         document = with_secret_ranges(self.facts, document)
         document = start_record(document, recorded, observed)
-        previous = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
-        if previous is not None:
-            document = replace(document, previous_commit=previous)
-        document, failure = self._reserve_claims(document, recorded, observed)
+        previous_commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
+        if previous_commit is not None:
+            document = replace(document, previous_commit=previous_commit)
+        document, probe_failure = self._reserve_claims(document, recorded, observed)
         if self.is_preview and not self._is_refused(name):
             document = with_own_version(document, observed)
         decision = resolution.decision
-        allowed = allowed_change(decision.approval, decision.limit)
+        permission = allowed_change(decision.approval, decision.limit)
         receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
         changed = changes_of(unit, resolution, self.ledger)
 
         def run() -> Outcome:
-            outcome = failure or self.execute(unit, document, receipt, allowed)
+            outcome = probe_failure or self.execute(unit, document, receipt, permission)
             return _retryable_if_unstarted(outcome)
 
         return Started(self.facts.environment, unit, document, decision, run, changed)
@@ -159,8 +159,8 @@ class Executions(Struct, frozen=True):
         if self.probe:
             found = self.probe(document, observed)
         if isinstance(found, Failed):
-            previous = recorded.claims if recorded else None
-            return replace(document, claims=previous or {}), found
+            previous_claims = recorded.claims if recorded else None
+            return replace(document, claims=previous_claims or {}), found
         if self.claims:
             request = self.claims.request(document, Work.EXECUTION, self.ledger, self.facts.source_commit, found)
             if request:
@@ -183,7 +183,7 @@ class Executions(Struct, frozen=True):
             result = replace(result, observed=request.with_owner(result.observed))
         if isinstance(ended.outcome, Failed) and not ended.outcome.started:
             observed = self.ledger.observed_of(name)
-            self.ledger.desired[name] = without_start(ended.started.document, self._previous[name], observed)
+            self.ledger.desired[name] = without_start(ended.started.document, self._replaced_documents[name], observed)
             return result
         if request is None:
             return result
@@ -219,8 +219,10 @@ class Executions(Struct, frozen=True):
         name = ended.unit
         receipt = result.observed.receipt
         assert receipt is not None
-        before = self.ledger.observed_of(name)
-        receipt = with_state_changes(receipt, outcome, started.decision, self._previous[name], before, self._read[name])
+        observed = self.ledger.observed_of(name)
+        recorded = self._replaced_documents[name]
+        producers = self._producer_receipts[name]
+        receipt = with_state_changes(receipt, outcome, started.decision, recorded, observed, producers)
         return replace(result, observed=replace(result.observed, receipt=receipt))
 
     def renew(self, names: Iterable[str]) -> None:
@@ -247,7 +249,7 @@ class Inspections(Struct):
     read: ReadRecorded
     inspect: InspectUnit
     only: frozenset[str] | None = None
-    _read: dict[str, RecordedUnit | NylError] = {}
+    _loaded: dict[str, RecordedUnit | NylError] = {}
 
     @property
     def ledger(self) -> Ledger:
@@ -270,9 +272,9 @@ class Inspections(Struct):
             document = self.ledger.desired_of(name)
             if document is not None:
                 documents[name] = document
-        unread = [document for name, document in documents.items() if name not in self._read]
+        unread = [document for name, document in documents.items() if name not in self._loaded]
         if unread:
-            self._read |= self.read(unread)
+            self._loaded |= self.read(unread)
         return list(documents)
 
     def advance(self, name: str) -> Unblocked:
@@ -285,7 +287,7 @@ class Inspections(Struct):
 
     def begin(self, name: str) -> Started:
         """Start from the recorded document, so that a crash leaves the same execution uncertain."""
-        recorded = self._read[name]
+        recorded = self._loaded[name]
         decision = self.resolver.resolutions[name].decision
         environment = self.facts.environment
         document = self.ledger.desired_of(name)
