@@ -1,10 +1,15 @@
-"""Find the units that may use a leaving unit, in its own environment and in others.
+"""Find the consumers of a leaving unit, in its own environment and in others.
 
-Suppose that `db` leaves `dev`. Its teardown waits or stops while one of these units uses it:
+Suppose that `db` leaves `dev`. Its teardown waits or stops while one of these *dependents* uses it:
 
-* A unit of `dev` that was deployed with it. `recorded_needs` reads these dependencies from the state.
-* A unit of `dev` whose files name its directory or read its resources. `declared_readers` finds these in the source.
+* A unit of `dev` that was deployed with it. `recorded_needs` reads each unit's producers, its *needs*, from the state.
+* A *reader* in `dev`, whose files in the source refer to the directory or the resources of `db`, as the `config_path`
+  of a Terragrunt `dependency` does. `declared_readers` finds these.
 * A unit of another environment. `ForeignDependents` reads the other states and declarations.
+
+`db` may have been renamed or moved to another environment since a consumer was deployed. The `uid` of its incarnation
+stays the same, so a reference, which records the uid, still finds it. A `dependsOn` entry has only a name, which is
+looked up among the former names.
 
 This module only finds dependencies. `teardowns.py` acts on them; see docs/operations/teardown.md.
 """
@@ -43,9 +48,10 @@ from nyl.state.model.documents import DesiredUnit, ObservedUnit, Producer
 from nyl.state.model.snapshot import StateSnapshot, former_names
 
 _SOURCE_POINTER = "/source"
+"""The JSON pointer of `spec.source`, under which a Terraform unit records its directory."""
 
 Identify = Callable[[Producer], Producer]
-"""Adds the uid to a producer that has moved to another environment."""
+"""`ForeignDependents.identify`."""
 
 
 class _ProjectStates(Struct, frozen=True):
@@ -70,7 +76,7 @@ class ForeignDependents:
         self.environment = environment
         self.environments = environments
         self.is_dry_run = is_dry_run
-        self.is_preview = is_dry_run  # Only for callers of 0.1.0, which used this name for a dry run.
+        self.is_preview = is_dry_run  # Only for callers of nyl 0.1.0. It is unrelated to preview environments.
 
     def __call__(self, unit: str) -> tuple[Dependent, ...]:
         """Return the unit's dependents in other environments.
@@ -90,10 +96,11 @@ class ForeignDependents:
         return with_readers(found, self._declared_readers(unit))
 
     def persistent_users(self, unit: str, kinds: RecordedKinds) -> Iterator[Dependent]:
-        """Yield the persistent units of other environments that use a unit, directly or via pass-through units.
+        """Yield the units of other environments that use a unit, and whose resources outlast their own removal.
 
-        For example, `prod/data` declares Retain and depends on `prod/ready`, which has no teardown and uses the unit.
-        This yields `prod/data`, but not `prod/ready`.
+        These have `deletionPolicy: Retain`, or are tombstones with resources. They may use the unit through others that
+        have neither Retain nor a teardown. If `prod/data` has Retain and depends on such a script, `prod/ready`, which
+        uses the unit, this yields `prod/data` but not `prod/ready`.
         """
         for environment, names in self._names.items():
             if environment == self.environment:
@@ -117,7 +124,7 @@ class ForeignDependents:
         return self.environment in self.environments and self.environments[self.environment].is_preview
 
     def remains(self, user: Dependent) -> bool:
-        """Return whether a dependent in another environment is still selected there, or declares Retain."""
+        """Return whether a dependent stays in its own environment: it is still selected there, or Retain keeps it."""
         if user.environment is None or user.unit is None:
             return False
         state = self._fetched.non_previews.get(user.environment)
@@ -130,7 +137,7 @@ class ForeignDependents:
         return any(each.name == user.unit for each in selected)
 
     def producers(self, document: DesiredUnit, observed: ObservedUnit | None) -> tuple[str, ...]:
-        """Return a unit's producers in other environments, except those that are gone or declare Retain."""
+        """Return a unit's producers in other environments, except those that are gone or have Retain."""
         found = []
         consumer_commits = _deployed_commits(document, observed)
         for used in producers_of(document, observed):
@@ -143,10 +150,14 @@ class ForeignDependents:
         return tuple(dict.fromkeys(found))
 
     def identify(self, producer: Producer) -> Producer:
-        """Add the uid to a `dependsOn` entry whose unit has left the environment that the entry names."""
+        """Add the uid to a `dependsOn` entry whose unit has moved to another environment.
+
+        If the entry names `staging/db`, which has moved to `prod`, the state of `staging` has it as a former unit.
+        """
         if producer.uid is not None:
             return producer
         for names in self._names.values():
+            # Only the entry's environment counts, under any of its names, and only if it no longer records the unit.
             if producer.environment not in names.environment_names or producer.unit in names.state.desired:
                 continue
             for former in reversed(former_units(names.state)):
@@ -189,11 +200,13 @@ class ForeignDependents:
         directory = _resolved_directory(document, workspace, commit)
         for other in others:
             for reader in edges.readers(other, directory):
-                # A reader with a derived dependency records it like a `dependsOn`, so its state decides.
+                # `derived` has the units that nyl has matched to the reader's directories. A deployment records them
+                # like `dependsOn` entries, so `_users` finds such a reader in its state.
                 if UnitAddress(unit, self.environment) not in reader.derived:
                     yield Dependent(reader.name, other.name, directory=directory)
 
     def _others_that_name_directories(self, project: Project) -> list[Environment]:
+        """Return the other environments with a unit whose files can refer to directories, as Terragrunt's do."""
         found = []
         for name, environment in sorted(project.declared.items()):
             if name == self.environment:
@@ -204,7 +217,10 @@ class ForeignDependents:
 
     @cached_property
     def _names(self) -> Mapping[str, RecordedNames]:
-        """The current and former unit names of each environment whose state is readable."""
+        """The names of each environment whose state is readable, and of its units.
+
+        Its `used_as` maps a consumer's recorded producer to the names that the state has for that unit today.
+        """
         states = self._fetched.non_previews
         readable = {name: state for name, state in states.items() if not isinstance(state, NylError)}
         return {name: RecordedNames(state, self.states.workspace) for name, state in readable.items()}
@@ -224,7 +240,8 @@ class ForeignDependents:
         previews: Sequence[StateSnapshot] = ()
         has_state_in_project_repository = any(each.state.repository is None for each in non_previews)
         previews_need_no_further_fetch = not self.is_dry_run and has_state_in_project_repository
-        # Previews outlive their template, so they are also read whenever that takes no further fetch.
+        # Previews outlive their EnvironmentTemplate, so they are also read whenever that takes no further fetch. Their
+        # states are in the project's repository.
         if has_templates or previews_need_no_further_fetch:
             previews = self.states.readable_previews()
 
@@ -248,7 +265,8 @@ def recorded_needs(
     def local_name(producer: Producer, environment: str) -> str | None:
         if producer.environment in (None, environment):
             return producer.unit
-        # A producer may have moved here since. `identify` reads the other states, so it is asked only for a namesake.
+        # The producer may have moved here since. `identify` reads the other states, so it is called only if a unit of
+        # this environment has or had that name.
         if identify is not None and producer.unit in known_names:
             producer = identify(producer)
         return by_uid.get(producer.uid or "")
@@ -277,6 +295,7 @@ def declared_readers(
 
 
 def _claimed(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+    """Return the resources that a unit claims."""
     confirmed = observed.claims if observed else None
     return {*(document.claims or ()), *(confirmed or ())}
 
@@ -331,6 +350,7 @@ def _recorded_dependent(unit: str, environment: str, state: StateSnapshot) -> De
 
 
 def _may_be_torn_down(document: DesiredUnit | None) -> bool:
+    """Return whether a producer needs protection: it has an incarnation, and no Retain that keeps its resources."""
     if document is None or document.unit.uid is None:
         return False
     return not declares_retain(document)
@@ -345,11 +365,11 @@ def _references_to(
     names: RecordedNames | None = None,
     identify: Identify = lambda used: used,
 ) -> tuple[str, ...]:
-    """Return the units of another environment's state that may use a unit of `environment`.
+    """Return the units in `state`, that of another environment, which may use `unit` of `environment`.
 
-    With `producer`, the state of `environment`, or its `names`, references recorded before a rename or move also count.
+    `names` describes the state of `environment`. Without it, only a reference to the unit's present name counts.
     """
-    # Only callers of the released `references_to` pass `producer`.
+    # Code written for nyl 0.1.0 imports this function as `references_to`, and passes that state as `producer`.
     if names is None and producer is not None:
         names = RecordedNames(producer)
     recorded = names.state.desired.get(unit) if names else None
@@ -395,7 +415,7 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
 
 
 def _listed_in(field: str, document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
-    """Return the directories or resources that a field lists in a unit's newest version and in its last success."""
+    """Return the directories or resources that a field lists in a unit's newest spec and in its last success."""
     if not may_exist(document, observed):
         return set()
     return {each for version in _deployed_versions(document, observed) for each in version.spec.get(field, ())}
@@ -407,7 +427,7 @@ def _deployed_commits(document: DesiredUnit, observed: ObservedUnit | None) -> s
 
 
 def _deployed_versions(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[DesiredUnit, ...]:
-    """Return a unit's newest version and its last success. After a failed change, resources of both may exist."""
+    """Return a unit's newest document and its last success. After a failed change, resources of both may exist."""
     return document, last_success(document, observed) or document
 
 

@@ -1,4 +1,18 @@
-"""Track the units that leave the ownership set: their lifecycle and the results of their teardowns."""
+"""Keep the records of the units that leave the ownership set, from their removal to the end of their teardown.
+
+Suppose that a commit deletes the declaration of `db`. Its `deletionPolicy` and its driver determine the *effect* of
+leaving: `db` is torn down, retained as a tombstone, or released. `teardowns.py` decides when, and uses this module in
+this order:
+
+1. `settle_units` marks `db` as deleting, or `with_request` does for `nyl teardown`. The mark goes into the *ledger*:
+   the state that the run has read (`ledger.snapshot`), with the run's changes on top (`ledger.desired`).
+2. `is_outside` selects the marked units, and a `TeardownRecord` collects the decisions about them.
+3. `order_of` instructs the driver, and `teardown_checkpoint` records its outcome.
+
+Plans and reports list the leaving units with `find_leaving`.
+
+A parameter `owned` is the ownership set, and `kinds` knows each recorded unit's driver and newest deletion policy.
+"""
 
 from collections.abc import Callable, Mapping, Set
 
@@ -48,12 +62,14 @@ _LEAVING = (LifecycleState.ACTIVE, LifecycleState.DELETING)
 
 
 class Settlement(Struct, frozen=True):
-    """The lifecycle transitions applied to a ledger, and the previous documents."""
+    """The result of `settle_units`, which matches the recorded units to the ownership set."""
 
     owned: Mapping[str, Kind]
     """The ownership set with each unit's declared kind."""
     moves: Mapping[str, LifecycleTransition] = {}
+    """Unit -> its change of lifecycle, such as from active to deleting."""
     before: Mapping[str, DesiredUnit] = {}
+    """Unit -> its document before that change."""
     updated: frozenset[str] = frozenset()
     """The units whose deletion policy differs from the stored one."""
 
@@ -63,22 +79,28 @@ class Settlement(Struct, frozen=True):
 
 
 class TeardownRecord(Struct):
-    """A run's deletion results, for its report and transition."""
+    """A run's decisions and results for each leaving unit, for its report and its transition commit."""
 
     decisions: dict[str, TeardownDecision] = {}
     effects: dict[str, LeavingEffect] = {}
     documents: dict[str, DesiredUnit] = {}
     """Each decided unit's last document, kept after its removal."""
     retained: dict[str, object] = {}
+    """Unit that became a tombstone -> its `remaining_resources`."""
     released: dict[str, object] = {}
+    """Released unit -> its `remaining_resources`."""
     allowed: dict[str, tuple[str, ...]] = {}
     """Unit -> the dependents that --allow-dependents overrode."""
     incomplete: dict[str, str] = {}
+    """Unit -> the resources that its teardown may have left behind."""
     confirmed: dict[str, str] = {}
-    """Unit -> how its teardown wait ended."""
+    """Unit -> how the wait for its resources to disappear ended, such as by an operator's confirmation."""
     errors: dict[str, NylError] = {}
     overridable: set[str] = field(default_factory=set)
-    """Units with a dependent that remains in another environment. One that leaves should be torn down first instead."""
+    """Units with a consumer that stays in another environment. Their warning suggests --allow-dependents.
+
+    A consumer that is leaving its environment should be torn down first instead.
+    """
     unused: set[str] = field(default_factory=set)
     """Units that were dropped without a teardown because they never ran."""
     observed: dict[str, ObservedUnit | None] = {}
@@ -86,7 +108,7 @@ class TeardownRecord(Struct):
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
     heirs: set[str] = field(default_factory=set)
-    """The retained units whose only change is that they inherit the producers of a released script."""
+    """Retained units whose only change is that they now depend on the producers of a released script that they used."""
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
@@ -100,8 +122,14 @@ class TeardownRecord(Struct):
             self.incomplete[name] = ended.incomplete
 
 
+# Mark the leaving units
+
+
 def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool) -> Settlement:
-    """Apply each recorded unit's lifecycle transition. Without `deletes`, only returning units change."""
+    """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
+
+    Without `deletes`, only the returning units change.
+    """
     moves: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
     for name, document in ledger.recorded.items():
@@ -111,7 +139,7 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
             effect = LeavingEffect.TEARDOWN  # ignored for a unit that stays
         else:
             document = _apply_newest_policy(ledger, document, kinds)
-            # The spec of a script's failed attempt may name someone else's resources.
+            # A script is torn down with its last successful spec. A failed one may name someone else's resources.
             document = for_teardown(document, ledger.observed_of(name))
             effect = kinds.leaving_effect(document)
         move = decide_lifecycle(document, declared_kind, effect)
@@ -131,9 +159,9 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
 
 
 def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
-    """Undo a settlement so that it can be repeated on a newer snapshot.
+    """Undo `settle_units`, so that it can be repeated after another writer has changed the state.
 
-    `kept` lists units that have progressed since, such as started teardowns.
+    `kept` lists the units that have progressed since, such as started teardowns.
     """
     changed = settlement.moves.keys() | settlement.updated
     for name in changed - kept:
@@ -142,10 +170,11 @@ def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> N
 
 
 def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
-    """Remember a policy that the run changed in the ledger, and restore it after `undo_settlement`."""
+    """Give a leaving unit the newest deletion policy that this run has seen, in the ledger too, unless it is held."""
     name = document.unit.name
     uid = document.unit.uid
-    # `undo_settlement` discards the ledger's document, and a newer Retain would be lost with it.
+    # `undo_settlement` discards the ledger's document, and a newer Retain would be lost with it. `kinds` keeps the
+    # policy for the repeated settlement.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -156,7 +185,11 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
 
 
 def _successor(ledger: Ledger, name: str) -> str | None:
-    """Return the address of the unit whose resources a leaving unit's teardown would probably destroy."""
+    """Return the address of the unit whose resources a leaving unit's teardown would probably destroy.
+
+    This *successor* is typically the same unit under a new name. While it is recorded, --allow-teardown skips the
+    leaving unit. `twins.py` has put the candidates into `ledger.look_alikes`.
+    """
     look_alike = ledger.look_alikes.get(name)
     # A unit that is merely similar causes a warning, but must not stop the teardown.
     if look_alike is None or not look_alike.shares_resources:
@@ -177,19 +210,24 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
 
 
 def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
-    """Return a unit's document with a teardown request. One whose twin remains is only marked as leaving."""
+    """Return a unit's document with the request of `nyl teardown`, unless the unit has a successor."""
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
     # Without its pending deletion, the effect depends only on the policy and on the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
+    # In `nyl teardown`, every entry shares its resources with a unit that --all does not tear down.
     successor = ledger.look_alikes.get(name)
     if successor is None:
         return with_teardown_request(document, intent, effect)
-    # A requested teardown overrides the protection of a twin, and would destroy the resources that it keeps.
+    # A request would override the successor's protection and destroy its resources. The unit is therefore only marked
+    # as deleting, as if the source had removed it.
     move = decide_lifecycle(document, owned=None, effect=effect)
     move = with_successor(move, successor.address)
     return move.document or document
+
+
+# Classify a recorded unit
 
 
 def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
@@ -206,7 +244,10 @@ def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 
 
 def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: RecordedKinds) -> bool:
-    """Return whether `nyl teardown --all` releases a unit that declares Retain, or that was a tombstone."""
+    """Return whether `nyl teardown --all` keeps a unit's resources, because it has Retain or was a tombstone.
+
+    `stored` is the unit's document before this run.
+    """
     is_teardown_all = document.deletion is not None and document.deletion.reason is DeletionReason.DECOMMISSION
     if not is_teardown_all:
         return False
@@ -218,7 +259,11 @@ def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: Re
 
 
 def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
-    """Return whether a tombstone exists only because its unit is forward-only or spared. It protects no producer."""
+    """Return whether a tombstone has neither Retain nor a teardown. Such a tombstone protects no producer.
+
+    A unit with neither is normally released. It keeps its receipt if a hotfix lacks it without having removed it, or if
+    it has `forwardOnly`, which needs the receipt to prevent an older version from running.
+    """
     if not is_tombstone(document):
         return False
     if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
@@ -231,9 +276,13 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
     reason = document.deletion.reason if document.deletion else None
     if reason is DeletionReason.KIND_CHANGE:
         return True
+    # `nyl teardown --all` also removes the units that are still declared.
     if reason is DeletionReason.DECOMMISSION:
         return False
     return document.unit.name in owned
+
+
+# List the leaving units: `recorded_before`, then `find_leaving`, then `leaving_warning`
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
@@ -241,7 +290,8 @@ def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, Desi
     takeover = ledger.takeover
     found = dict(ledger.snapshot.desired)
     newly_leaving = settlement.having(LifecycleChange.LEFT)
-    # A spared unit that leaves now is stored as a tombstone.
+    # `touched` has the units that the import changed. The newly leaving ones count too, because one that a hotfix
+    # lacked is stored as a tombstone. `settlement.before` has it as an active unit, which `find_leaving` lists.
     for name in takeover.touched.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
@@ -274,7 +324,7 @@ def find_leaving(
 def leaving_warning(
     environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit] | None = None
 ) -> Diagnostic:
-    """Build the NYL-PLAN-UNITS-LEAVING warning. Restoring a unit does not cancel a teardown requested in `recorded`."""
+    """Build the NYL-PLAN-UNITS-LEAVING warning. The documents in `recorded` show which teardowns were requested."""
     names = ", ".join(f"{entry.unit} ({entry.why})" for entry in leaving)
     count = Phrase(
         f"{len(leaving)} unit(s) leave the ownership set of {environment}",
@@ -290,12 +340,13 @@ def leaving_warning(
 
 
 def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit]) -> str:
+    """Advise restoring the units, or finishing a requested teardown, which restoring its unit would not cancel."""
     documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
     requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
     units = "other units" if requested else "units"
     advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
     option = "pass --fail-on-leaving to plan to make removals fail a pipeline"
-    # People mostly see this warning because they have passed that option.
+    # People mostly see this warning because they have passed that option, so their text omits it.
     choice = f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
     restore = Sentence(Phrase(f"{advice}; {option}", for_people=choice))
     if not requested:
@@ -310,6 +361,9 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     return Clauses(finish, restore)
 
 
+# Start a teardown and record its outcome
+
+
 def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | None) -> Checkpoint:
     """Build a teardown's checkpoint. An unfinished teardown keeps its receipt and progress."""
     document = ended.started.document
@@ -318,6 +372,7 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
     match outcome:
         case Removed():
             observed = ObservedUnit(document.unit, receipt)
+            # `readiness` lists the obstacles to a complete teardown that the driver reported in advance.
             reasons = (*document.readiness, outcome.incomplete)
             incomplete = "; ".join(reason for reason in reasons if reason)
             confirmed = outcome.confirmed or _confirmed_by(document)
@@ -333,9 +388,10 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
 
 
 def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
-    """Keep a teardown's failed plan from looking like a failed apply, after which no policy would check it.
+    """Return a teardown's result, with a failure of its plan in the category START instead of EXECUTION.
 
-    This applies without a policy too, because one may be added before the next run.
+    EXECUTION would mean that some resources are destroyed, and the plan of such a teardown is not checked against the
+    project's policies again. This also applies to a project without policies, which may add one before the next run.
     """
     outcome = ended.outcome
     if not isinstance(outcome, Failed):
@@ -373,14 +429,15 @@ def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
 def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
     """Build the checkpoint of a teardown that failed before its destructive step.
 
-    It adds no condition, which would make a restored unit run again and would hide that of its last execution.
+    It records no condition. That would make the unit run again if it is restored, and would hide the condition of its
+    last execution.
     """
     observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
     return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
 
 
 def remaining_resources(document: DesiredUnit, observed: ObservedUnit | None) -> dict[str, Data | str | list[str]]:
-    """Describe retained or released resources for the transition summary."""
+    """Describe retained or released resources for the summary in the transition commit."""
     unit = document.unit
     receipt = observed.receipt if observed else None
     details: dict[str, Data | str | list[str]] = {"kind": unit.kind, "uid": unit.uid or ""}
@@ -403,7 +460,7 @@ def _confirmed_by(document: DesiredUnit) -> str:
 
 
 def _wait(facts: RunFacts, outcome: Waiting, before: TeardownWait | None, now: Instant) -> TeardownWait:
-    """Return the record of a waiting teardown."""
+    """Return the record of a teardown that continues in a later run. `before` is its previous record."""
     if before is None:
         return TeardownWait(facts.run, now, outcome.reason, outcome.progress)
     # A new record names this run, so every run would write a state commit although nothing has changed.

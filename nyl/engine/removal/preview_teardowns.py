@@ -1,4 +1,13 @@
-"""Tear down a preview's units. `rules.previews` selects the teardowns of a Command."""
+"""Tear down a preview's units, without deleting the resources of a *declared* environment, such as `dev`.
+
+Suppose that `db` is a Command (`SCRIPT_KIND`) in the preview `pr-7`. It succeeded once, and then a push to the branch
+failed halfway. No operator cleans up after a preview, so `db` has several *candidates* for a teardown: its recorded
+document, and the document of each failed attempt since.
+
+The branch is unreviewed, so a candidate may name another environment's resources. Unless it has claims, nyl guesses
+from the text of its steps, with `rules.previews`. It runs `dropdb pr-7`, but skips `dropdb shop` if `dev` has the same
+teardown. A unit of any other kind has a single teardown, and needs no guess.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import cached_property, partial
@@ -43,24 +52,34 @@ _SHARED_FIX = (
 class _LoadedTeardown(Struct, frozen=True):
     unit: RecordedUnit
     must_succeed: bool
+    """False for a failed attempt. If its teardown fails too, the unit is still removed, with a warning."""
 
 
 class PreviewTeardowns(Struct, dict=True):
-    """Loads and runs the teardowns of one run."""
+    """The teardowns of one run in a preview. Call these in order for each unit, because each stores its findings:
+
+    1. `is_shared` decides whether the unit is released instead.
+    2. `read` selects the candidates to run, and loads their files.
+    3. `tear_down` runs them and combines their outcomes.
+    """
 
     executor: UnitExecutor
     corrected: Mapping[str, DesiredUnit] = {}
-    """The documents that replace the recorded ones. They are not stored, because they may be wrong too."""
+    """The units as --source declares them, to replace a broken teardown. They may be wrong too, so are not stored."""
     complete_removal: CommandLine | None = None
-    """The command of a removal that must leave no resources behind. Other runs release a `doubtful` unit."""
+    """The running command, if it must leave no resources behind. Without it, a `doubtful` unit is released."""
     doubtful: dict[str, NylError] = {}
-    """The Commands that keep the preview, because their resources may be either its own or another environment's."""
+    """The Commands that prevent the preview's removal, because nyl cannot determine whose resources they delete."""
     _observed: dict[str, ObservedUnit | None] = {}
     _teardowns: dict[str, list[_LoadedTeardown]] = {}
     _leftovers: dict[str, list[str]] = {}
+    """Unit -> why resources may remain after its teardowns."""
 
     def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-        """Return whether a Command must be released, because a declared environment has the same resources."""
+        """Return whether a Command must be released, because all its candidates may delete others' resources.
+
+        If so, this also warns. If the resources may equally be the preview's own, it adds the unit to `doubtful`.
+        """
         name = document.unit.name
         self._observed[name] = observed
         if document.unit.kind != SCRIPT_KIND:
@@ -78,7 +97,7 @@ class PreviewTeardowns(Struct, dict=True):
         if error := self._doubt_error(document, reason):
             self.doubtful[name] = error
             return False
-        # A release would leave behind the resources of any version that is the preview's own.
+        # A release would leave behind the resources of any attempt that are the preview's own.
         if not all(attempt_reasons):
             return False
         self._warn(document, f"was removed without a teardown, because {reason}")
@@ -108,7 +127,7 @@ class PreviewTeardowns(Struct, dict=True):
         order: TeardownOrder,
         allowed: Permission,
     ) -> TeardownOutcome:
-        """Run a unit's teardowns, even after one fails."""
+        """Run a unit's teardowns. A failure does not stop the others, but an uncertain or unfinished one does."""
         name = document.unit.name
         if document.unit.kind != SCRIPT_KIND:
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
@@ -118,6 +137,7 @@ class PreviewTeardowns(Struct, dict=True):
         for teardown in teardowns:
             candidate = teardown.unit.document
             outcome = self.executor.tear_down(teardown.unit, candidate, receipt, order, allowed)
+            # There is nothing to combine, so the driver's outcome is returned unchanged.
             if len(teardowns) == 1 and teardown.must_succeed and not leftovers:
                 return outcome
             # An uncertain or unfinished teardown must not be reported as a removal.
@@ -128,12 +148,14 @@ class PreviewTeardowns(Struct, dict=True):
             problem = f"the teardown of commit {candidate.source_commit[:12]} failed"
             if teardown.must_succeed:
                 message = f"{problem}, so its resources may remain: {outcome.message}"
+                # `started` keeps the unit's teardown in progress, even if this one failed before its first step.
                 failure = replace(outcome, message=message, started=True)
             else:
                 leftovers.append(f"{problem}: {outcome.message}")
         return failure or Removed(incomplete="; ".join(leftovers))
 
     def _select_teardowns(self, document: DesiredUnit) -> list[TeardownVersion]:
+        """Return the candidates to run, in order, and warn about the skipped ones. Raises NylError."""
         name = document.unit.name
         if name in self.doubtful:
             raise self.doubtful[name]
@@ -152,9 +174,10 @@ class PreviewTeardowns(Struct, dict=True):
         return selected
 
     def _doubt_error(self, document: DesiredUnit, reason: str) -> NylError | None:
-        """Return the error that keeps the preview, if skipping a teardown may leave its own resources behind."""
+        """Return the error that prevents the removal, if skipping a teardown may leave the preview's resources."""
         if self.complete_removal is None:
             return None
+        # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
         if not may_be_own(self._teardown_of(document, document.unit, follows_imports=True)):
             return None
         unit = document.unit
@@ -167,12 +190,13 @@ class PreviewTeardowns(Struct, dict=True):
             "commit, and run ",
             preview_command("down", unit.environment).with_options(source="HEAD"),
             "; if they are shared, run ",
-            # It keeps --source, without which the units that have claims only there would be released too.
+            # This repeats --source. Without it, a unit whose claims are only in that commit would be released too.
             self.complete_removal.with_options(allow_incomplete=True),
         )
         return NylError(Code.TEARDOWN_INCOMPLETE, message, fix)
 
     def _note_replaced_attempts(self, unit: DeployedScript, corrected: DesiredUnit) -> None:
+        """Note the failed attempts whose teardown is neither the recorded one nor the corrected one."""
         covered = (teardown_inputs(unit.document.spec), teardown_inputs(corrected.spec))
         self._leftovers[corrected.unit.name] = [
             f"--source replaced the teardown of the failed commit {attempt.source_commit[:12]}"
@@ -181,27 +205,31 @@ class PreviewTeardowns(Struct, dict=True):
         ]
 
     def _reason_to_skip(self, candidate: DesiredUnit, recorded: DesiredUnit) -> str | None:
-        """Return why the teardown of one of a Command's versions may delete another environment's resources."""
-        # `ClaimGuard` checks claims. They count even if the declared environment has yet to record its own.
+        """Return why a candidate may delete another environment's resources. `recorded` is the unit's document."""
+        # Claims need no guess. `ClaimGuard` refuses those of a declared environment, even before it has recorded them.
         if "claims" in candidate.spec:
             return None
         teardown = self._teardown_of(candidate, recorded.unit)
-        # Closing a pull request must not delete a resource of a declared environment.
+        # Closing a pull request must not delete a resource of a declared environment. `may_have_owner` only checks
+        # whether their states are worth a fetch.
         if may_have_owner(teardown):
             owner = owner_of(teardown, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
-        # A push often fails because it names a resource that already exists.
+        # A push often fails because it names a resource that already exists. A failed attempt that changed the teardown
+        # is therefore trusted only if the new one contains or reads the preview's name.
         if may_be_foreign(teardown, recorded):
             return "it does not mention the preview's name"
         return None
 
     def _teardown_of(self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False) -> Teardown:
+        """Return a candidate with the lines of its files that may read a variable, for `rules.previews`."""
         script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
         files = self._named_files(candidate, follows_imports=follows_imports)
         return Teardown(script, files.command_lines, files.step_lines)
 
     def _has_other_files(self, recorded: DesiredUnit, attempt: DesiredUnit) -> bool:
+        """Return whether the files of an attempt's teardown differ from those in the recorded commit."""
         if attempt.source_commit == recorded.source_commit:
             return False
         files = self._named_files(attempt)
@@ -209,14 +237,19 @@ class PreviewTeardowns(Struct, dict=True):
         return files.has_step_files and bool(files.changes_since(recorded_tree).changed)
 
     def _named_files(self, candidate: DesiredUnit, *, follows_imports: bool = False) -> NamedFiles:
-        """Imports are left out by default: a variable there may be only a tag, and must not permit a deletion."""
+        """Return the files that a candidate's `command` and `teardown` name.
+
+        The files that those import are left out by default. A variable in one of them may only tag a shared resource,
+        and so must not permit its deletion.
+        """
+        # `NamedFiles` would count the files of `verify` together with those of `teardown`.
         spec = {field: value for field, value in candidate.resolved_spec.items() if field != "verify"}
         tree, project = self.executor.recorded.project_directory(candidate)
         declared = [rooted(project, file.path) for file in candidate.inputs.files if not file.unused]
         return NamedFiles(spec, tree, project, declared, follows_imports)
 
     def _load(self, candidate: DesiredUnit, recorded: DesiredUnit) -> RecordedUnit:
-        """Load a version with the unit's current identity and deletion. Raises NylError."""
+        """Load a candidate's driver and files, with the unit's current identity and deletion. Raises NylError."""
         document = replace(candidate, unit=recorded.unit, lifecycle=recorded.lifecycle, deletion=recorded.deletion)
         found = self.executor.recorded.read([document])[recorded.unit.name]
         if isinstance(found, NylError):
@@ -224,7 +257,7 @@ class PreviewTeardowns(Struct, dict=True):
         return found
 
     def _check_readable(self, document: DesiredUnit) -> None:
-        """Raise an unreadable state's error, unless claims or its name tie the resources to the preview."""
+        """Raise if a declared environment's state is unreadable, unless claims or the preview's name show the owner."""
         if "claims" in document.spec or not lacks_own_name(self._teardown_of(document, document.unit)):
             return
         for name, state in self._declared_states.items():
@@ -236,6 +269,7 @@ class PreviewTeardowns(Struct, dict=True):
     def _declared_states(self) -> Mapping[str, ReadState | NylError]:
         states = self.executor.invocation.states
         declared = states.workspace.worktree.declared.values()
+        # The preview's branch may have edited or deleted an Environment, whose state must still count.
         return hidden_states(states) | states.read_all(declared)
 
     @cached_property

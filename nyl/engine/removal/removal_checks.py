@@ -1,8 +1,15 @@
-"""Require evidence in the source before a recorded unit leaves.
+"""Require evidence in the source before a recorded unit leaves, and find the deletion policy that it leaves with.
 
-A unit is also missing from a commit if its file no longer parses, or if the commit is a hotfix that branched off before
-the unit was added. Neither asks for a teardown. nyl therefore checks that the declaration is readable or provably gone,
-and applies the deletion policy of the newest declaration, even if no run has recorded it.
+Suppose that `db` is recorded, but missing from the source commit. That need not ask for a teardown:
+
+* Its file may no longer parse, or be encrypted. `RemovalEvidence` then raises an error.
+* A commit that the environment skipped may have set `deletionPolicy: Retain`, which keeps the resources.
+  `RemovalEvidence` therefore takes the policy from the unit's newest declaration in the Git history.
+* The commit may be a hotfix that branched off before `db` was added. `db` is then *spared*: it becomes a tombstone with
+  an unchanged policy, until a commit declares or removes it.
+
+A reconcile or a plan calls `check_removals`. `nyl teardown` deploys no commit, so the last section first selects the
+commits to read. Both record their findings in the *ledger*: the stored state with the run's changes on top.
 """
 
 import posixpath
@@ -48,14 +55,17 @@ _GROUP = "EnvironmentGroup"
 _DISABLE = "declare it in a plain file with `enabled: false` and no template tags"
 
 
+# Reconciles and plans
+
+
 def check_removals(
     prepared: PreparedEnvironment, ledger: Ledger, workspace: Workspace, forks: Forks | None = None
 ) -> tuple[Diagnostic, ...]:
     """Give each leaving unit in the ledger the deletion policy of its newest declaration.
 
-    With `forks`, spare the units that the source commit merely lacks, and return the warnings about them. They become
-    tombstones with an unchanged policy, until a commit declares or removes them. Raises the errors of
-    `deletion_policies`.
+    With `forks`, which compares the source commit with the deployed ones, also spare units and return the warnings
+    about them. Set `ledger.rolled_back` to the leaving units that the checkout still declares, as in a rollback. Raises
+    the errors of `deletion_policies`.
     """
     leaving = _leaving_units(prepared, ledger, forks)
     if not leaving:
@@ -70,7 +80,8 @@ def check_removals(
             last_declared_at = _decide_to_spare(prepared, ledger, forks, kinds, updated)
         if last_declared_at:
             updated = mark_retained(updated, last_declared_at)
-            # Without a teardown there is nothing to decide, and a unit of another kind releases the tombstone at once.
+            # A unit without a teardown leaves the user nothing to decide, so it needs no warning. Nor does one whose
+            # name is declared with another kind, because that releases the tombstone immediately.
             if kinds.tears_down(document) and name not in prepared.kinds:
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, last_declared_at))
         if updated != ledger.desired_of(name):
@@ -80,19 +91,20 @@ def check_removals(
 
 
 def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks | None) -> dict[str, DesiredUnit]:
-    """Return the units that the source commit lacks. A spared unit counts, as an active one, once it is removed."""
+    """Return the units that the source commit lacks, and whose deletion policy it can still change."""
     leaving = {}
     for name, document in ledger.recorded.items():
         is_declared = prepared.kinds.get(name) == (document.unit.api_version, document.unit.kind)
         if is_declared or ledger.is_held(name):
             continue
-        # The source no longer decides about a unit whose teardown is due, or that is retained for good.
+        # A requested or started teardown no longer follows the source. Nor does a tombstone, unless it is spared.
         if not follows_source(document):
             continue
         since = spared_since(document)
         if since is None:
             leaving[name] = document
         elif forks is not None and forks.removes(document, since):
+            # An earlier run spared the unit, but this commit has removed it, so it leaves like an active one.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
 
@@ -129,7 +141,7 @@ def _decide_to_spare(
     record = ledger.snapshot.environment_record
     if record is not None:
         is_deleting = document.deletion is not None
-        # A run at this commit has decided, and deciding again would deepen a shallow clone.
+        # A run at this commit has already decided to delete the unit, and deciding again would deepen a shallow clone.
         if is_deleting and record.source_commit == prepared.source.commit:
             return None
         # The unit's own commit is that of its last change, and may precede a removal that was reverted.
@@ -137,6 +149,8 @@ def _decide_to_spare(
             declared_at = record.source_commit
 
     driver = kinds.driver_of(document.unit)
+    # A rollback to an ancestor spares only a unit with `forwardOnly`, such as a migration. The first argument is the
+    # declared spec, which a leaving unit does not have.
     is_forward_only = forward_only_commit({}, document, observed, driver) is not None
     if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
         return declared_at
@@ -197,6 +211,9 @@ def _retained_in_checkout(
                 break
 
 
+# The evidence in one commit and its history
+
+
 def deletion_policies(
     workspace: Workspace,
     environment: Environment,
@@ -232,8 +249,14 @@ def deletion_policies(
 class RemovalEvidence:
     """Reads the deletion policies of one environment's recorded units from a commit and its history.
 
-    `deployed` is the environment's last reconciled commit. A file is *encoded* if it is encrypted or stored through a
-    Git filter, and a *link* is a symlink or a submodule. Either can hide a declaration from nyl.
+    `deployed` is the environment's last reconciled commit. A search of the history yields a unit's `Lineage`:
+
+    * `newest` maps commits to the unit's last declarations. It has the commit itself if that declares the unit, and
+      otherwise one for each merged branch.
+    * `removals` pairs such a commit with its child that no longer declares the unit.
+
+    A file is *encoded* if it is encrypted or stored through a Git filter, and a *link* is a symlink or a submodule.
+    Either can hide a unit's declaration from nyl, or that of a *group*: an EnvironmentGroup that selects or enables it.
     """
 
     def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
@@ -264,6 +287,8 @@ class RemovalEvidence:
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
         history_contains_retain = partial(self._history.inherited, unit)
+        # A Retain in any of these commits applies, unless a later one that contains it has changed it to Teardown. The
+        # result is otherwise None if a declaration has no readable policy.
         policy = decide_policy(newest_policies, [(document.source_commit, recorded_policy)], history_contains_retain)
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
@@ -275,7 +300,11 @@ class RemovalEvidence:
         return recorded_policy
 
     def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
-        """Check the declarations that a reverted rename restored. Raises if one of them is unreadable."""
+        """Return whether a reverted rename has restored the unit's former name with Retain.
+
+        Suppose that `old` was renamed to `db` and deployed. The environment then skips two commits: one restores `old`
+        with Retain, and the next deletes it. Raises if such a declaration is unreadable.
+        """
         unit = document.unit
         for name in former_names(document):
             for commit, declaration in self._restored_declarations(document, name):
@@ -290,14 +319,15 @@ class RemovalEvidence:
         return False
 
     def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the newest declarations of a former name that follow the rename, each with its commit."""
+        """Yield the newest declarations of a former name, `old` above, that follow the rename, each with its commit."""
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
-            # The search follows renames, so it also finds this unit, and those that were declared beside it.
+            # The search follows renames, so it also finds `db` itself, or another unit that was renamed from `old`. A
+            # commit that still declares `db` has not reverted the rename.
             if declaration.name != name and self._history.selected(document.unit, commit) is not None:
                 continue
-            # A name that the recorded commit declares has not been restored by a revert.
+            # A name that was already declared when `db` was deployed has not been restored by a revert.
             if self._recorded_commit_has(document, name) or self._recorded_commit_has(document, declaration.name):
                 continue
             # A Retain from before the rename may have been removed on purpose since.
@@ -312,13 +342,13 @@ class RemovalEvidence:
     def _find_unreadable(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
         declaration = lineage.newest.get(self._commit)
-        if declaration is None:
+        if declaration is None:  # the commit seems to have deleted the unit
             yield from self._possible_declarations(document, lineage)
             yield from self._lost_groups(document)
-        elif not declaration.selected:
+        elif not declaration.selected:  # the environment's selector does not match its labels
             yield from self._unreadable_former_file(document, declaration)
             yield from self._lost_groups(document)
-        else:
+        else:  # it is selected, but may be disabled
             yield from self._skipped_groups()
             # The values of a group can only enable a unit through a template.
             if declaration.templated:
@@ -327,6 +357,7 @@ class RemovalEvidence:
     def _possible_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
         unit = document.unit
+        # `foreign` includes the documents of other API groups, whose driver may be missing.
         for skipped in self._files.project.unreadable(foreign=True):
             if self._may_declare(skipped, unit):
                 yield skipped
@@ -435,6 +466,7 @@ class RemovalEvidence:
                 yield skipped
 
     def _lost_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
+        """Yield the unreadable files that may declare a group of the deployed commit, or of the unit's own commit."""
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
                 yield from self._groups_lost_since(self._files_at(commit))
@@ -513,6 +545,9 @@ class RemovalEvidence:
         return f"Cannot determine the deletionPolicy of unit {unit} of {self._environment.name}"
 
 
+# `nyl teardown`
+
+
 class _SelectedSource(Struct, frozen=True):
     """The source commit that a reconcile would use."""
 
@@ -525,10 +560,11 @@ class _SelectedSource(Struct, frozen=True):
 def check_decommission(
     workspace: Workspace, environment: Environment, ledger: Ledger, kinds: RecordedKinds, override: str | None = None
 ) -> None:
-    """Read the deletion policies and the twins for `nyl teardown --all`, from the commit that a reconcile would use.
+    """Find the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    Its branch's tip and the last reconciled commit also count, so an outdated checkout or an unmerged branch cannot
-    remove Retain. Raises the errors of `deletion_policies`.
+    This stores each unit's deletion policy in `kinds.policies`, and the scripts that share their resources with a
+    remaining unit in `ledger.look_alikes`. It reads the commit that a reconcile would use. Its branch's tip and the
+    last reconciled commit also count, so an outdated checkout or an unmerged branch cannot remove Retain.
     """
     documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
     if not documents:
@@ -554,10 +590,11 @@ def check_decommission(
 
 
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits that are current for `nyl teardown`: the one that a reconcile would use, or its branch's tip.
+    """Return the commits whose Terragrunt exclusions stop `nyl teardown`.
 
-    If no reconcile may run from the checkout, the last reconciled commit also counts. So does the checkout of a
-    promoted environment, because a freeze need not have been promoted.
+    That is the commit that a reconcile would use, or its branch's tip. If no reconcile may run from the checkout, the
+    last reconciled commit also counts. So does the checkout of a promoted environment, because an exclusion need not
+    have been promoted.
     """
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)

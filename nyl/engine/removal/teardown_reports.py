@@ -1,4 +1,18 @@
-"""Report deleted and retained units for reconcile, plan and status."""
+"""Build the report rows of the units outside the ownership set.
+
+Suppose that a commit removes `db`, and `teardowns.py` has decided that its teardown waits for --allow-teardown. Each
+command reports that decision with its own type of verdict:
+
+    nyl reconcile, teardown   `Deletions.results`                     Result.PENDING_TEARDOWN
+    nyl status                `Deletions.states`                      UnitState.PENDING_TEARDOWN
+    nyl plan                  `planned_deletions`, `planned_rest`     Action.TEARDOWN
+
+A row's `Stop` says why its unit does not proceed. The stop's `lifted_by`, like a decision's `grant`, lists the options
+with which a reconcile would continue. An empty `GrantedOptions()` means that it needs none.
+
+A unit is *dropped* when its records are deleted: after its teardown, when it is released, or if it never ran. It is
+*spared* when it becomes a tombstone because the source commit lacks it without having removed it, as a hotfix does.
+"""
 
 import shlex
 from collections.abc import Iterator, Mapping, Set
@@ -36,6 +50,8 @@ from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed
 
+# A run's result for a unit that it did not start. Any other status is a pending or unfinished teardown. A unit with
+# HAS_PRODUCERS keeps its resources in `nyl teardown --all`, and stays in the state to protect its producers.
 _RESULTS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
@@ -44,6 +60,7 @@ _RESULTS = {
     TeardownStatus.HAS_PRODUCERS: Result.RETAINED,
     TeardownStatus.RELEASE: Result.RELEASED,
 }
+# The same for `nyl status`, where a release has yet to happen.
 _STATES = {
     TeardownStatus.FAILED: UnitState.FAILED,
     TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
@@ -54,6 +71,7 @@ _STATES = {
 }
 HELD_DETAIL = "its deletion waits until the hold is lifted"
 _NEVER_RAN = "it never ran, so only its state files are deleted"
+# A plan's action follows from the unit's deletion policy, unless its status overrides that.
 _ACTIONS_BY_EFFECT = {
     LeavingEffect.TEARDOWN: Action.TEARDOWN,
     LeavingEffect.RETAIN: Action.RETAIN,
@@ -68,12 +86,19 @@ _ACTIONS_BY_STATUS = {
 
 
 class Deletions(Struct, frozen=True, dict=True):
-    """The units outside the ownership set at the end of a run."""
+    """The units outside the ownership set at the end of a run, or of a plan's dry run."""
 
     ledger: Ledger
+    """The state as the run read it (`snapshot`), its changes (`desired`, `dropped`), and both combined (`recorded`).
+
+    `takeover` lists the units that it imported from dead runs.
+    """
     settlement: Settlement = field(default_factory=lambda: Settlement({}))
+    """The ownership set (`owned`), and the units that this run found to have left it or returned (`moves`)."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
+    """The decision on each leaving unit, and its last documents, which outlast its removal from the ledger."""
     outcome: RunOutcome = field(default_factory=RunOutcome)
+    """The teardowns that ran (`ended`)."""
     before: Mapping[str, ObservedUnit] = {}
     """The observed documents before the run."""
     source_commit: str = ""
@@ -81,7 +106,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @property
     def released(self) -> dict[str, object]:
-        """Released units and their remaining resources."""
+        """The released units and their remaining resources, including tombstones whose name another kind takes."""
         replaced_by_another_kind = {
             name: remaining_resources(self.settlement.before[name], self.before.get(name))
             for name in self.settlement.having(LifecycleChange.RELEASED)
@@ -90,7 +115,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @cached_property
     def spared(self) -> dict[str, object]:
-        """The units that this run spares, and their remaining resources."""
+        """The units that this run turns into tombstones because the commit merely lacks them, with their resources."""
         stored = self.ledger.snapshot.desired
         spared: dict[str, object] = {}
         for name, document in self.ledger.desired.items():
@@ -100,7 +125,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return spared
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
-        """Return the effect of leaving on a unit that may have been spared."""
+        """Return whether a leaving unit is torn down, retained or released. A spared one is retained."""
         if document.unit.name in self.spared:
             return LeavingEffect.RETAIN
         return self.record.effect_of(kinds, document)
@@ -112,7 +137,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @property
     def details(self) -> dict[str, object]:
-        """Additional fields of the transition summary."""
+        """Additional fields of the transition commit's summary."""
         fields: dict[str, object] = {
             "released": self.released,
             "retained": dict(sorted((self.spared | self.record.retained).items())),
@@ -176,7 +201,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return reports
 
     def inherited(self, owned: Set[str]) -> dict[str, UnitReport]:
-        """Return imported results for units outside the ownership set, for a run that skips deletions."""
+        """Return the results that dead runs left for units outside `owned`. A run with --unit reports only these."""
         names = sorted(self.ledger.takeover.touched - owned)
         return {name: self._imported(name) for name in names}
 
@@ -187,7 +212,7 @@ class Deletions(Struct, frozen=True, dict=True):
                 yield name
 
     def kept(self) -> Iterator[tuple[str, DesiredUnit]]:
-        """Yield tombstones, and held units without an incarnation, outside the ownership set."""
+        """Yield the units that stay recorded without a decision: tombstones, and held ones without an incarnation."""
         for name, document in sorted(self.ledger.recorded.items()):
             if name in self.record.decisions or name in self.settlement.owned:
                 continue
@@ -196,12 +221,13 @@ class Deletions(Struct, frozen=True, dict=True):
                 yield name, document
 
     def let_go(self) -> tuple[str, ...]:
-        """Return the units that were dropped because they left without an incarnation."""
+        """Return the units that were dropped without a decision, because they left without an incarnation."""
         return tuple(
             name for name in self.settlement.having(LifecycleChange.DROPPED) if name not in self.settlement.owned
         )
 
     def _result(self, name: str, unstarted: str) -> UnitReport:
+        """Return a decided unit's row in a run."""
         ended = self.outcome.ended.get(name)
         decision = self._decision(name)
         document = self._document(name)
@@ -226,6 +252,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def _finished(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
         """Report a teardown that this run started."""
+        # An uncertain teardown gets this status only if it is not safe to repeat.
         needs_recovery = decision.status is TeardownStatus.UNCERTAIN
         report = finished_report(ended, ended.started.document.unit.kind, recovers=not needs_recovery)
         if isinstance(ended.outcome, Removed):
@@ -246,6 +273,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return replace(report, run=self.run_of(name))
 
     def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
+        """Return a decided unit's row in `nyl status`."""
         decision = self._decision(name)
         document = self._document(name)
         has_just_left = name in self.settlement.moves
@@ -294,12 +322,13 @@ class Deletions(Struct, frozen=True, dict=True):
         return replace(report, teardown_command=command, teardown_commit=document.source_commit)
 
     def _stop(self, name: str, verdict: Result | Action | UnitState) -> Stop | None:
+        """Return why a unit's deletion does not proceed: a hold, its decision, or its unfinished last attempt."""
         decision = self.record.decisions.get(name)
         observed = self.observed_of(name)
         if verdict is UnitState.RUNNING:
             return None
         hold = hold_stop(self.ledger.snapshot, self.ledger.hold_reason(name))
-        if decision is None:
+        if decision is None:  # one of the `kept` units
             return hold if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
         if decision.status is TeardownStatus.HELD:
             return replace(hold, defers_teardown=True)
@@ -308,6 +337,7 @@ class Deletions(Struct, frozen=True, dict=True):
             return decision.stop
         if observed is None:
             return None
+        # The decision has no stop, so a reconcile may continue although the unit is uncertain.
         if observed.condition is not None and verdict is UnitState.UNCERTAIN:
             return condition_stop(observed.condition, recovers=True)
         if observed.teardown is not None:
@@ -335,7 +365,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return self.record.documents[name]
 
     def kind_of(self, name: str) -> str:
-        """Return the kind of the recorded incarnation."""
+        """Return the kind of the recorded incarnation. A dropped unit has it only in its earlier documents."""
         ledger = self.ledger
         known = ledger.desired_of(name) or self.settlement.before.get(name) or ledger.snapshot.desired.get(name)
         return known.unit.kind if known else ""
@@ -366,7 +396,7 @@ def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> d
 
 
 def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
-    """Return the actions for tombstones and units without an incarnation."""
+    """Return the actions that `planned_deletions` omits: those of tombstones and units without an incarnation."""
     reports = {}
     for name in deletions.let_go():
         detail = "it is not deployed, so only its state file is deleted"
@@ -397,6 +427,7 @@ def _teardown_command(document: DesiredUnit) -> str:
 
 
 def _receipt_status(observed: ObservedUnit | None) -> str:
+    """Return the `receipt` field of `nyl status`. Any receipt of such a unit is shown as current."""
     return "none" if observed is None or observed.receipt is None else "current"
 
 
@@ -405,6 +436,7 @@ def _unfinished_result(document: DesiredUnit) -> Result:
 
 
 def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
+    """Return a decided unit's row in a plan."""
     record = deletions.record
     decision = record.decisions[name]
     document = record.documents[name]
@@ -418,7 +450,8 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
         detail = Clauses(detail, how_to_keep(document))
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
-    # A plan looks past --allow-teardown, but its cause is that of a reconcile without the option.
+    # A plan decides as if --allow-teardown were given, but reports the stop of a reconcile without it. Such a
+    # reconcile reports an unfinished teardown that the unit waits for before it reports the missing option.
     grant = decision.grant
     needs_allow_teardown = grant is not None and grant.teardown
     if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
@@ -427,9 +460,10 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
 
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
-    """Describe the options that a teardown needs in order to start."""
+    """Describe the options that a teardown needs in order to start, as in "needs --allow-teardown", or return ''."""
     if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
         return ""
+    # No option overrides a newer commit that may still need the unit.
     if decision.cause is Cause.NEWER_COMMIT:
         return ""
     allow = [] if is_permitted(document) else ["--allow-teardown"]
@@ -448,6 +482,7 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
     options: list[str] = []
     if _is_used_only_locally(decision):
         options.append("--allow-dependents")
+    # `readiness` lists the obstacles to a complete teardown. One that has started continues despite them.
     if document.readiness and not is_in_progress(document):
         options.append("--allow-incomplete")
     return options
@@ -455,6 +490,7 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
 
 def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> list[str]:
     policy = effective_policy(approval_policy(document.resolved_spec), observed)
+    # A started teardown needs no new approval, unless `nyl exec` has repaired the unit since.
     keeps_its_approval = is_in_progress(document) and repair_of(observed) is None
     if not policy or keeps_its_approval:
         return []
@@ -462,6 +498,7 @@ def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> li
 
 
 def _obstacles(decision: TeardownDecision, document: DesiredUnit) -> str:
+    """Return the clauses that follow the options, such as ", because it is used by app"."""
     is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
     is_used_only_locally = _is_used_only_locally(decision)
     text = ""

@@ -1,40 +1,47 @@
 """Tear down, retain or release the units that leave the ownership set, consumers first.
 
-For example, `app` uses `db`, and a commit removes both. `LifecycleWork.settle` marks them as deleting. With
---allow-teardown, `Teardowns.ready` offers `app` to the scheduler, and `Teardowns.advance` offers `db` once `app` is
-gone.
+For example, `app` uses `db`, and a commit removes both. `LifecycleWork.settle` marks them as deleting in the *ledger*,
+the stored state with the run's changes on top. `Teardowns` is then the scheduler's *agenda*, its source of work. With
+--allow-teardown, `ready` offers `app`, and `advance` offers `db` once `app` is gone.
 
 By then, `removal_checks.py` has confirmed that the source removed the units, and `engine/run/newer_tip.py` that no
 newer commit restores them. A run with --unit tears nothing down.
 
-A teardown must pass four more checks before it starts. Its `TeardownStatus` says why it waits, and
+A teardown must pass four more checks before it starts. Its `TeardownStatus` is READY or says why it waits, and
 `teardown_warnings.py` tells the user what to do about it.
 
 1. `rules.teardown.decide_teardown` checks the unit and the other leaving units:
 
        HELD               The unit is held.
+       RETAIN, RELEASE    It needs no teardown, and becomes a tombstone or is released now.
+       HAS_PRODUCERS      `nyl teardown --all` keeps its resources, and it stays recorded to protect its producers.
+       HAS_DEPENDENTS     It is one of those producers.
        FAILED, UNCERTAIN  Its last teardown failed, or its last teardown or execution is uncertain, and it is not safe
                           to repeat. It needs `nyl recover`.
-       UNREQUESTED        It has a successor, or is a script that never succeeded. It may delete another unit's
-                          resources, so it needs `nyl teardown --unit`.
-       HAS_DEPENDENTS     `nyl teardown --all` leaves it for a consumer that keeps its resources.
+       UNREQUESTED        Another unit appears to have its resources, or it is a script that never succeeded. It may
+                          delete another unit's resources, so it needs `nyl teardown --unit`.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
        UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.
-       BEHIND, WAITING    A leaving consumer must go first.
+       BEHIND             A leaving consumer must go first.
+       WAITING            That consumer's teardown has started, and continues in a later run.
 
 2. `Teardowns._check_exclusions` makes it BROKEN if Terragrunt excludes the unit in the current commit.
 3. `Teardowns._may_start` makes it BROKEN if its recorded files are missing or its claims are refused. A missing driver
    has the same effect.
-4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment. A persistent
-   unit also uses the producers behind pass-through units; see `rules/retention.py`.
+4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
+
+Such a use can be indirect. Suppose that `data` depends on `ready`, a script that waits for `server`. `data` has
+`deletionPolicy: Retain`, which makes it *persistent*, as is a tombstone with resources. `ready` has neither Retain nor
+a teardown, which makes it a *pass-through* unit. It protects no producer itself, but `data` protects `server` through
+it; see `rules/retention.py`.
 
 With --fail-fast, a teardown that passes these checks also waits while another one needs an approval. A failed execution
 does not make it wait: a script is torn down with the spec of its last success.
 
 A started teardown can still stop. The executor checks its plan against the approval and the policies. The driver may
-return `Waiting`, as a publication does until Argo CD has removed its workloads. A later run then continues the
-teardown, and the unit's producers are WAITING until it has finished.
+return `Waiting`, as that of published Kubernetes manifests does until Argo CD has removed their workloads. A later run
+then continues the teardown.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
@@ -132,30 +139,40 @@ _Waits = dict[str, frozenset[str]]
 class LifecycleWork(Struct):
     """The deletions of one run. Unlike the ledger and the agenda, it is kept when the run rereads the state.
 
-    Create it with `lifecycle_work`. A dry run, such as a plan, has no `read`, `run`, `claims` or `find_claims`.
+    `lifecycle_work` creates it. A command marks the leaving units with `settle` or `record_requests`, and configures it
+    as needed with the methods above those. It then runs the `agenda`, and reports the `deletions`.
+
+    A dry run, such as a plan, has no `read`, `run`, `claims` or `find_claims`.
     """
 
     facts: RunFacts
+    """The run's ID, environment and source commit."""
     permissions: Permissions
     owned: Mapping[str, Kind]
     """The ownership set, with each unit's kind."""
     kinds: RecordedKinds
+    """Knows each recorded unit's driver and newest deletion policy."""
     foreign: Callable[[str], tuple[Dependent, ...]]
-    """Returns a unit's dependents in other environments."""
+    """Returns a unit's dependents in other environments. `lifecycle_work` passes `others`, which is callable."""
     deletes: bool = True
     """False in a run with --unit, which restores returning units but deletes none."""
     read: "ReadRecorded | None" = None
     """Loads the drivers and files of recorded units."""
     run: TearDownUnit | None = None
+    """Calls a unit's driver to tear it down."""
     claims: ClaimGuard | None = None
     settlement: Settlement = field(default_factory=lambda: Settlement({}))
+    """The changes that `settle` made to the ledger."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
+    """The decisions and results so far, for the report."""
     review: _ReviewDeletion | None = None
+    """Checks a deletion against the reviewed plan and a newer commit."""
     find_claims: FindClaims | None = None
+    """Reads the claims of a declared unit that has not recorded them yet."""
     declared_needs: Callable[[], Needs] = dict
     """Returns the declared producers of the units that are current, which replace their recorded ones."""
     others: ForeignDependents | None = None
-    """The states of the other environments, which `foreign` reads."""
+    """The states of the other environments."""
     preview: "PreviewTeardowns | None" = None
     """Set in a preview environment, where it also provides `read` and `run`."""
     declared_readers: _FindReaders = lambda *_: ()
@@ -195,23 +212,24 @@ class LifecycleWork(Struct):
         self.permissions = replace(self.permissions, approved=approved)
 
     def settle(self, ledger: Ledger) -> None:
-        """Update each recorded unit's lifecycle to match the ownership set."""
+        """Mark the recorded units that have left the ownership set as deleting, and those that returned as active."""
         self.settlement = settle_units(ledger, self.owned, self.kinds, deletes=self.deletes)
         for name in self.settlement.having(LifecycleChange.RETURNED):
             observed = ledger.observed_of(name)
             if observed is None:
                 continue
-            # Earlier releases recorded a refused teardown as a condition, which would make this unit run again.
+            # Earlier versions of nyl recorded a refused teardown as a condition, which would make this unit run again.
             cleared = without_teardown_condition(observed)
             if cleared is not observed:
                 ledger.results[name] = Checkpoint(cleared)
 
     def settle_again(self, ledger: Ledger, outcome: RunOutcome) -> None:
-        """Repeat `settle` on a newer state, keeping the units that this run started or imported."""
+        """Repeat `settle` after another writer has changed the state. Units that this run started or imported stay."""
         kept = {*outcome.dispatched, *ledger.takeover.touched}
         undo_settlement(ledger, self.settlement, kept)
         record = self.record
-        # The newer state may hold a unit that this run retained or released, so those are decided again.
+        # The newer state may have a hold on a unit that this run retained, released, dropped as `unused`, or gave new
+        # producers (`heirs`). Their changes are removed from the ledger, so that they are decided again.
         changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
         for name in changed_without_teardown - kept:
             ledger.dropped.discard(name)
@@ -237,7 +255,7 @@ class LifecycleWork(Struct):
         return {name: document for name, document in ledger.recorded.items() if is_outside(document, self.owned)}
 
     def status(self, status: TeardownStatus) -> tuple[str, ...]:
-        """Return the units whose teardown has the given status."""
+        """Return the names of the units whose teardown has the given status."""
         return tuple(name for name, decision in self.record.decisions.items() if decision.status is status)
 
     def agenda(self, ledger: Ledger, only: frozenset[str] | None = None) -> "Teardowns":
@@ -267,12 +285,13 @@ class Teardowns:
         self._graph = LeavingGraph({}, set())
         self._retention = Retention({}, work.kinds)
         self._protects: Mapping[str, tuple[str, ...]] = {}
-        """Unit that cannot be released yet -> the producers that it protects."""
+        """Unit that `nyl teardown --all` cannot release yet -> the producers that it protects: `data` -> `server`."""
         self._needed_by: Mapping[str, tuple[str, ...]] = {}
-        """Direct or indirect producer in `_protects` -> the units that need it."""
+        """The reverse, including indirect producers: `server` -> `data`."""
         self._loaded: dict[str, RecordedUnit | NylError] = {}
         """Unit -> its driver and recorded files, or why they are unavailable."""
         self._current_directories: dict[str, tuple[CurrentDirectory, ...]] = {}
+        """Unit -> the result of `work.current_directories`. `_check_exclusions` fills it for `begin`."""
         self._claimed: set[str] = set()
         """The units whose claims have been requested."""
 
@@ -287,7 +306,7 @@ class Teardowns:
         return len(ended)
 
     def ready(self, ended: Collection[str]) -> list[str]:
-        """Return the teardowns that may start, consumers first. Retain or release the units that need none."""
+        """Decide on every leaving unit with `decide`, and return the teardowns that may start, consumers first."""
         self.decide()
         # A unit that is still in use would not start if it were approved, so it must not stop a run with --fail-fast.
         unapproved = [name for name in self._with_status(TeardownStatus.UNAPPROVED) if self._check_dependents(name)]
@@ -301,7 +320,7 @@ class Teardowns:
         return [name for name in candidates if self._may_start(name)]
 
     def advance(self, name: str) -> Unblocked:
-        """Decide on a unit and, once its deletion is complete, on the producers that waited only for it."""
+        """Decide on a unit again and, once it has stopped leaving, on the producers that waited only for it."""
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
             stops_leaving = self._decide_unit(name, waits={})
@@ -315,7 +334,8 @@ class Teardowns:
                 self._decide_unit(producer, waits={})
                 self._offer(producer, unblocked)
             else:
-                # The next push may bring a hold, so the unit is retained or released only after it.
+                # The next push may bring a hold, so the unit is retained or released only after it. The scheduler then
+                # calls this function, which has nothing to prepare, and passes the unit to `advance`.
                 unblocked.deferred[producer] = lambda: None
         return unblocked
 
@@ -336,7 +356,8 @@ class Teardowns:
         subject = replace(
             recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current_directories[name]
         )
-        # A teardown that may only plan stays pending, or the next run would continue it without --allow-teardown.
+        # With --shown, a teardown that no shown plan contains calls its driver only to report its plan. It stays
+        # pending, or the next run would continue it without --allow-teardown.
         may_only_plan = decided.limit is not None and decided.limit.covers_nothing
         if not may_only_plan:
             document = mark_in_progress(document)
@@ -393,7 +414,8 @@ class Teardowns:
         leaving = self._leaving()
         if not leaving:
             return self.record.decisions
-        # A dead run may have started a consumer that is blocked now. Its resources must still protect its producers.
+        # Import the remaining results of dead runs. One of them may have started a consumer that is blocked now, and
+        # whose resources must still protect its producers.
         self.ledger.settle_rest()
         identify = self.work.others.identify if self.work.others else None
         needs = current_needs(self.ledger, self.work.declared_needs(), leaving, identify)
@@ -413,13 +435,16 @@ class Teardowns:
         return self.record.decisions
 
     def preview(self) -> None:
-        """Make a dry run: decide on every leaving unit and check its dependents, without starting a teardown."""
+        """Make a dry run, as for a plan: decide on every leaving unit and check its dependents, but start nothing."""
         for name, decision in list(self.decide().items()):
             if decision.status in READY_OR_UNAPPROVED:
                 self._check_dependents(name)
 
     def _decide_unit(self, name: str, waits: _Waits) -> bool:
-        """Decide on a leaving unit, and return whether its deletion is complete, so that its producers may follow."""
+        """Decide on a leaving unit, and retain or release it if that is the decision.
+
+        Return whether it stops leaving, so that its producers no longer wait for its deletion.
+        """
         document = self.ledger.desired_of(name)
         assert document is not None
         consumers = self._graph.wait(name)
@@ -437,7 +462,7 @@ class Teardowns:
         if decision.status is TeardownStatus.RELEASE:
             self._release(name, document)
             return True
-        # Such a unit is not going to leave, so its producers treat it as a remaining consumer.
+        # Such a unit stays recorded, so its producers treat it as a remaining consumer.
         return decision.status is TeardownStatus.HAS_PRODUCERS
 
     def _decision(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownDecision:
@@ -468,7 +493,7 @@ class Teardowns:
     def _facts(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownFacts:
         effect = self._effect(name, document)
         observed = self.ledger.observed_of(name)
-        is_preview = self.work.kinds.retries  # only a preview retries every teardown
+        is_preview = self.work.kinds.retries  # only a preview environment retries every teardown
         return TeardownFacts(
             document,
             observed,
@@ -477,7 +502,7 @@ class Teardowns:
             consumers=tuple(sorted(consumers)),
             waiting=tuple(sorted(_waits_of(consumers, waits))),
             policy=approval_policy(document.resolved_spec),
-            replanned=self.ledger.replanned.get(name),
+            replanned=self.ledger.replanned.get(name),  # its plan's digest, if that is not the approved one
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
             # A preview has no operator to request the teardown of a script that never succeeded.
@@ -500,7 +525,7 @@ class Teardowns:
         )
 
     def _check_exclusions(self, name: str, facts: TeardownFacts, decision: TeardownDecision) -> None:
-        """Raise NylError if Terragrunt excludes a teardown that may start in this run."""
+        """Read the current directories of a teardown that may start in this run. Raises if Terragrunt excludes it."""
         may_start = decision.status in (*READY_OR_UNAPPROVED, TeardownStatus.BEHIND)
         if not may_start or facts.effect is not LeavingEffect.TEARDOWN:
             return
@@ -533,7 +558,8 @@ class Teardowns:
     def _protected_producers(self, needs: Needs, order: Sequence[str], leaving: Set[str]) -> dict[str, tuple[str, ...]]:
         """Return the units that stay recorded to protect their producers, each with those producers.
 
-        These are the units that keep their resources in `nyl teardown --all`, and their pass-through units.
+        In the module's example, `nyl teardown --all` keeps the resources of `data`. A released unit leaves no record of
+        its producers, so a repeated command would destroy `server`. `data` and `ready` therefore both stay recorded.
         """
         recorded = self.ledger.recorded
         stored = self.ledger.snapshot.desired
@@ -552,6 +578,7 @@ class Teardowns:
         return protected_producers(needs, reversed(order), protecting, torn_down, foreign_producers)
 
     def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
+        """Return each unit's producers in other environments, unless --allow-dependents ends their protection."""
         others = self.work.others
         if others is None or self.work.permissions.allow_dependents:
             return {}
@@ -559,8 +586,11 @@ class Teardowns:
         return {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in names}
 
     def _pass_through_used_elsewhere(self, needs: Needs, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
+        """Return the pass-through units that link a persistent unit of another environment to a unit in `torn_down`.
+
+        They must stay recorded. `_pass_on_producers` cannot update that consumer, because this run lacks its lease.
+        """
         found: set[str] = set()
-        # A persistent unit of another environment cannot inherit their producers, because this run lacks its lease.
         for name in pass_through:
             producers = self._retention.reachable_via_pass_through(name, needs)
             if producers & torn_down and self._persistent_elsewhere(name):
@@ -696,7 +726,7 @@ class Teardowns:
         is_recreated = may_be_recreated(document, self.work.owned)
         consumers = self._retention.reachable_via_pass_through(name, self._graph.consumers)
         for consumer in sorted(filter(self._retention.is_pass_through, consumers)):
-            # As within one environment, only a tombstone stops a replacement.
+            # A unit that will be created again is stopped only by a tombstone, as in `_remaining_consumers`.
             users += [
                 user
                 for user in self._persistent_elsewhere(consumer)
@@ -714,7 +744,7 @@ class Teardowns:
                 continue
             if keeps_only_receipt(consumer, self.work.kinds):
                 continue
-            # Such a unit stays for a persistent one, which is reported instead.
+            # A pass-through unit stays only for a persistent one, which is reported instead.
             if consumer_name in self._protects and self._retention.is_pass_through(consumer_name):
                 continue
             is_retained = is_tombstone(consumer) or consumer.unit.name in self._protects

@@ -1,11 +1,18 @@
 """Find the unit that a leaving unit's teardown would damage, after an unannounced rename, move or copy.
 
-A script's *twin* has one of its claims or, without claims, the same teardown inputs. `rules.twins` compares them, and
-this module reads the candidates from the source.
+Suppose that a commit renames `db` to `database` without `movedFrom`. nyl sees a leaving unit and a new one, and tearing
+down `db` would destroy the resources of `database`. `record_twins` searches for such a unit in two ways:
 
-A *look-alike* is a new unit of the same kind whose spec is equal or, except for a script, differs in one field. An
-equal spec stops the teardown, and a similar one only causes a warning. `engine/execution/claims.py` also stops the
-teardown if both units use the same Terraform state.
+* `_LookAlikeSearch` finds a *look-alike*: a new unit of the same kind whose spec is equal or, except for a script,
+  differs in one field. A *script* is a unit of kind Command.
+* `TwinSearch` finds a script's *twin*, which has one of its claims or, without claims, the same `teardown`, `values`
+  and `env`. `rules.twins` compares them, and this module reads the candidates.
+
+Both return a `LookAlike`, which the run keeps in `ledger.look_alikes` and reports with `moved_warning`. With
+`shares_resources`, which every twin and most equal specs have, it also stops the teardown, and is recorded as the
+leaving unit's *successor*. `nyl teardown --all` searches with `surviving_twins` instead.
+
+`engine/execution/claims.py` also stops the teardown if both units use the same Terraform state.
 """
 
 import posixpath
@@ -38,7 +45,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import Driver
 
 _MIN_EQUAL_FIELDS = 2
-"""The number of equal fields from which two specs that differ in one field count as similar."""
+"""Two specs that differ in one field are similar only if at least this many other fields are equal."""
 
 
 class TwinSearch:
@@ -56,20 +63,21 @@ class TwinSearch:
         self._has_commit = cache(SourceRemote(workspace).has_commit)
 
     def scripts(self, names: Iterable[str]) -> Iterator[DesiredUnit]:
-        """Yield the scripts among these units that would be torn down unasked, with the spec that they would use."""
+        """Yield the scripts among these units that a twin can stop, each with the spec of its teardown."""
         for name in sorted(names):
             observed = self._ledger.observed_of(name)
             document = for_teardown(self._recorded[name], observed)
             if document.unit.kind != SCRIPT_KIND:
                 continue
-            # A requested teardown overrides the guess, and a script that never started has nothing to delete.
+            # A teardown that was requested or has started continues despite a twin.
             if not follows_source(document):
                 continue
+            # A script that never started has nothing to delete.
             if may_exist(document, observed) and not self._is_kept(document):
                 yield document
 
     def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a script's twins: the one that an earlier run found, those that remain, and those that enter."""
+        """Yield a script's twins: the one that an earlier run found, then deployed ones, then declared ones."""
         for twin in chain(self._recorded_twins(document), self._twins_by_outputs(document)):
             if not _is_separate(document, twin.unit):
                 yield twin
@@ -102,7 +110,7 @@ class TwinSearch:
             yield from self._as_twin_if_it_stays(self._recorded[name], document)
 
     def _twins_by_outputs(self, document: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield the remaining scripts that have the same teardown inputs and returned the same outputs."""
+        """Yield the scripts that stay, have the same teardown inputs, and returned the same outputs."""
         name = document.unit.name
         result = result_of(document, self._ledger.observed_of(name))
         # Without outputs, nothing shows that two scripts which ran side by side manage the same resources.
@@ -126,7 +134,7 @@ class TwinSearch:
 
     @cached_property
     def _needed(self) -> Set[str]:
-        """The direct and indirect producers of the held and retained units, whose teardowns those prevent."""
+        """The direct and indirect producers of the held and retained units. They cannot be torn down."""
         needs = ledger_needs(self._ledger)
         keeping = {name: needs[name] for name, each in self._recorded.items() if self._protects_producers(each)}
         return needed_producers(needs, keeping).keys()
@@ -136,11 +144,11 @@ class TwinSearch:
             return True
         if policy_of(self._kinds.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN:
             return True
-        # A tombstone without a teardown keeps only its receipt.
+        # A tombstone with neither Retain nor a teardown exists only for its receipt, and protects no producer.
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
     def _as_twin_if_it_stays(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a recorded unit that is declared, held or retained, or that is needed while `leaving` is not."""
+        """Yield a recorded unit if it is declared, held or retained, or if it is in `_needed` and `leaving` is not."""
         name = document.unit.name
         driver = self._workspace.recorded_driver(document.unit)
         # If a retained unit uses only one of two copies, tearing down the other would delete the resource it needs.
@@ -169,21 +177,22 @@ class TwinSearch:
                     yield LookAlike(unit, shares_resources=True, environment=foreign)
 
     def _other_environments(self) -> list[str]:
-        """Return the other environments that a script may have entered since the last run."""
-        # Nothing has entered another environment since a run of this commit, so those need not be rendered.
+        """Return the other environments to which a script may have been added since the last run."""
+        # Nothing has been added since a run of this same commit, so the environments need not be rendered.
         if self._last_run_commits() == [self._commit]:
             return []
         project = self._workspace.partial_project_at(self._commit)
         return sorted(project.environments.keys() - {self._environment})
 
     def _has_become_equal(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
-        """Return whether a unit's teardown has become equal since the leaving unit's environment was last recorded."""
+        """Return whether a unit is new since the last run, or has changed its teardown to that of `leaving`."""
         if self._is_new(unit, environment, leaving):
             return True
         # Services often have one teardown text, such as `./down.sh`, and differ only in their directories.
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
         address = UnitAddress(unit.name, environment)
+        # `has_same_teardown` needs these names, because a producer that is not among them may have been renamed too.
         declared = self._units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
         return any(not has_same_teardown(leaving, address, spec, declared) for spec in earlier)
@@ -202,7 +211,7 @@ class TwinSearch:
                     yield units[name].spec
 
     def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
-        """Return whether a unit was not declared at a commit that the leaving unit's environment last recorded."""
+        """Return whether a unit is missing from one of the commits that the leaving unit's environment last ran."""
         names = {unit.name, *unit.former_names}
         record = self._ledger.snapshot.environment_record
         commits = self._last_run_commits()
@@ -211,7 +220,8 @@ class TwinSearch:
             if names.isdisjoint(record.ownership):
                 return True
             commits = [commit for commit in commits if commit != record.source_commit]
-            # Earlier releases recorded no twin for a unit that left while it was held, or in a run with --unit.
+            # A unit that left while it was held, or in a run with --unit, has no deletion, and earlier versions of nyl
+            # recorded no twin for it. Its twin may be in the record by now, but not in the unit's own commit.
             left_without_deletion = leaving.deletion is None and leaving.unit.name not in record.ownership
             if left_without_deletion:
                 commits.append(leaving.source_commit)
@@ -224,7 +234,7 @@ class TwinSearch:
         return False
 
     def _last_run_commits(self) -> list[str]:
-        """Return the commits of the last transition and of the dead runs since."""
+        """Return the source commits of the last recorded run and of the dead runs since."""
         commits = []
         record = self._ledger.snapshot.environment_record
         if record is not None:
@@ -234,6 +244,7 @@ class TwinSearch:
         return list(dict.fromkeys(commits))
 
     def _is_kept(self, document: DesiredUnit) -> bool:
+        """Return whether a unit would be retained or released instead of torn down."""
         return self._kinds.leaving_effect(document) is not LeavingEffect.TEARDOWN
 
     def _select_scripts(self, environment: str) -> dict[str, RenderedUnit]:
@@ -307,14 +318,15 @@ class _LookAlikeSearch:
         return candidates
 
     def _possibly_renamed(self, leaving: DesiredUnit, candidates: Iterable[RenderedUnit]) -> RenderedUnit | None:
-        """Return a candidate whose `movedFrom` matches no record, unless the history is available.
+        """Return a candidate whose `movedFrom` matches no record, if the Git history is unavailable.
 
-        After two renames that the environment skipped, `movedFrom` names only the intermediate unit. Without the
-        history, nothing shows whether that chain starts at the leaving unit.
+        After two renames that the environment skipped, `movedFrom` names only the intermediate unit. With the history,
+        `rules.ledger.find_renames` has followed that chain. Without it, the chain may start at the leaving unit.
         """
         unmatched = [unit for unit in candidates if unit.former_names and unit.name not in self._state.desired]
         if not unmatched:
             return None
+        # `_history` returns the unit's names in the Git history, or None if that is unavailable.
         has_history = self._history is not None and self._history(leaving) is not None
         if has_history:
             return None
@@ -340,9 +352,9 @@ class _LookAlikeSearch:
 def record_twins(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, history: NamesInHistory | None = None
 ) -> None:
-    """Find the look-alikes and twins of the leaving units.
+    """Find the look-alikes and twins of the leaving units, and store them in `ledger.look_alikes`.
 
-    A twin is recorded in the leaving unit's document even if that is held, because later runs cannot see it enter.
+    A twin is also recorded in the leaving unit's document, even if that is held, because it is not new in later runs.
     """
     recorded = ledger.recorded
     owned = prepared.kinds
@@ -363,7 +375,7 @@ def record_twins(
 def surviving_twins(
     workspace: Workspace, ledger: Ledger, kinds: RecordedKinds, commits: Iterable[str]
 ) -> dict[str, LookAlike]:
-    """Return the twins that `nyl teardown --all` does not tear down, by the script that it must therefore leave."""
+    """Return the scripts that `nyl teardown --all` must skip, each with a twin that the command does not tear down."""
     found = {}
     for commit in commits:
         search = TwinSearch(workspace, ledger, kinds, commit)
@@ -376,7 +388,7 @@ def surviving_twins(
 
 
 def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
-    """Return whether two units were matched by their specs' text, and not by their claims."""
+    """Return whether a look-alike or twin was matched by its spec's text, and not by its claims."""
     return leaving.unit.kind != SCRIPT_KIND or not have_claims(leaving.spec, twin.unit.spec)
 
 
@@ -399,10 +411,11 @@ def moved_warning(ledger: Ledger, old: str) -> Diagnostic:
 
 
 def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
+    """Build the warning without the hint about claims."""
     environment = ledger.snapshot.environment
     match = ledger.look_alikes[old]
     new = match.unit
-    if match.environment is None:
+    if match.environment is None:  # a rename within this environment
         has_run = ledger.provenance_of(new.name) is not None
         return look_alike_warning(environment, old, new, has_run=has_run, dropped=old in ledger.dropped)
     fix = Sentence(f"drop {old} and keep the resources with ", command("state forget", environment, unit=old))
@@ -414,7 +427,10 @@ def _moved_warning(ledger: Ledger, old: str) -> Diagnostic:
 
 
 def look_alike_warning(environment: str, old: str, new: RenderedUnit, *, has_run: bool, dropped: bool) -> Diagnostic:
-    """Build NYL-UNIT-MOVED. `movedFrom` is no longer suggested once the new unit has run."""
+    """Build NYL-UNIT-MOVED for a rename within one environment.
+
+    `movedFrom` is too late once the new unit `has_run`. `dropped` says that this run deletes the old unit's records.
+    """
     fix = f"if this is a rename, add `movedFrom: {old}` to the spec of {new.name} to keep its state"
     if has_run and dropped:
         fix = f"a rename needs `movedFrom: {old}` before {new.name} first runs; check the resources of {new.name}"
