@@ -1,4 +1,17 @@
-"""Read the recent runs and the holds that the status page lists, from the states' commit messages."""
+"""Read the recent runs and the current holds for the status page, `nyl status --report html:PATH`.
+
+The holds come from each environment's state. The runs come from its transition commits, whose message has a YAML
+*summary*. Each of the keys that this module reads is optional:
+
+    units:
+      db: {result: executed, attestations: {smoke: fail}}
+      app: {finding: clean}                             # `nyl verify` writes a finding instead of a result
+    approvals:
+      db: {by: [NAME], identity: verified, url: URL}
+    requested: {by: [NAME], reason: TEXT}               # who started an operation, such as a promotion
+    reapplied: {units: [db], reason: TEXT}              # from --reapply
+    attestation: {name: smoke, result: pass}            # from `nyl attest`
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
@@ -20,7 +33,11 @@ _RUNS_PER_ENVIRONMENT = 10
 
 
 def read_activity(invocation: Invocation, revision: str | None) -> Activity:
-    """Read the activity of the selected environments. Unreadable history does not fail the command."""
+    """Read the activity of the selected environments, now or at a `revision` of their state.
+
+    An environment that has no state is omitted. After any other error, it is listed as unavailable, and the command
+    does not fail.
+    """
     workspace = invocation.workspace
     states = dict[str, ReadState]()
     unavailable = list[str]()
@@ -92,13 +109,17 @@ def _run(environment: str, entry: TransitionCommit) -> RecentRun:
 
 
 def _reason(operation: str, summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> str:
+    """Return the first reason that a person gave, wherever the operation has stored it."""
     places = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
-    if operation in ("hold", "resume"):  # Elsewhere, a unit's reason can quote tool output.
+    # In other operations, a unit's reason can quote tool output. The page omits that, because it may be public.
+    if operation in ("hold", "resume"):
         places += units
     return next((str(place["reason"]) for place in places if place.get("reason")), "")
 
 
 def _result_counts(summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> Counter[str]:
+    """Count the units by result or finding, as in `{"executed": 2}`. The result of `nyl attest` counts too."""
+    # A unit with a failed attestation counts as `failing` instead of a success.
     outcomes = [{"result": "failing"} if _hides_failure(unit) else unit for unit in units]
     outcomes.append(_mapping(summary.get("attestation")))
     return Counter(str(outcome[key]) for outcome in outcomes for key in ("result", "finding") if key in outcome)
@@ -121,7 +142,7 @@ def _mapping(value: object) -> Mapping[str, Any]:
 
 
 def _approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
-    # The person who requested an operation is listed like an approver, but without units.
+    """Group the approved units by their approvers. The operation's requester is listed too, without units."""
     approved_units = defaultdict[Approvers, list[str]](list)
     if "identity" in (requested := _mapping(summary.get("requested"))):
         approved_units[_people(requested)] = []
@@ -131,6 +152,7 @@ def _approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
 
 
 def _people(record: Mapping[str, Any]) -> Approvers:
+    """Read an approval or a request. `by` has the names, and `identity` is how they were found, such as `verified`."""
     by = record.get("by") or []
     names = tuple(map(str, by if isinstance(by, list) else [by]))
     source = str(record.get("url") or record.get("source") or "")

@@ -1,6 +1,11 @@
 """`nyl create`, `nyl delete` and `nyl update source-locks`: edit the project's files in the working tree.
 
-`create` and `delete` reject an edit that would introduce validation errors.
+`create` and `delete` validate the project with the edit applied in memory, and write nothing if that finds new errors.
+For example, a unit cannot be deleted while another one reads its outputs.
+
+A *source lock* is a `commit` that pins a `revision`, as in `source: {revision: main, commit: 8400718…}`. Its *owner* is
+the resource that contains it, such as an Environment or a unit. `update_source_locks` moves each lock to the head of
+its revision.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -33,7 +38,11 @@ OPERATION = "update-source-locks"
 
 
 def create(workspace: Workspace, what: Editable, name: str, labels: Mapping[str, str], kind: str = "Command") -> Edit:
-    """Write a new environment or unit, or raise the errors that it would introduce."""
+    """Write a new environment or unit, or raise the errors that it would introduce.
+
+    A new environment copies the settings on which the existing ones agree. `edit.unset` lists the fields that the user
+    must still fill in.
+    """
     edit = creation_edit(workspace.worktree, workspace.worktree_files, what, name, labels=labels, kind=kind)
     if not edit.unset:
         return _apply_checked(workspace, edit, fixes={})
@@ -63,7 +72,8 @@ def delete(workspace: Workspace, what: Editable, name: str) -> Edit:
     fixes: dict[Code, str] = {}
     promotion_paths = (*project.paths_to(name), *project.paths_from(name))
     if promotion_paths:
-        # The usual fix for a path's unknown environment suggests the other environments.
+        # These PromotionPaths would refer to an unknown environment. The usual fix for that error suggests another
+        # environment, so replace it.
         removals = " and ".join(f"PromotionPath {path.name}" for path in promotion_paths)
         fixes[Code.PROMOTION_INVALID] = f"remove {removals} first"
     warning = _deployed_warning(workspace, project.environments[name])
@@ -72,7 +82,10 @@ def delete(workspace: Workspace, what: Editable, name: str) -> Edit:
 
 
 def _deployed_warning(workspace: Workspace, environment: Environment) -> Diagnostic | None:
-    """Name the units that an environment's removal abandons. The edit does not depend on the remote."""
+    """Warn about the deployed units that an environment's removal abandons.
+
+    The edit does not depend on the remote, so a state that cannot be read also causes only a warning.
+    """
     name = environment.name
     fix = Sentence(
         f"to destroy them, restore {environment.location.file} and run ",
@@ -82,6 +95,7 @@ def _deployed_warning(workspace: Workspace, environment: Environment) -> Diagnos
     try:
         warning = abandoned_warning(States(workspace).snapshot_at(name, environment.state))
     except NylError as error:
+        # The environment has no state, or the one at its location belongs to another project or environment.
         if error.diagnostic.code in (Code.STATE_MISSING, Code.STATE_FOREIGN):
             return None
         message = f"Any deployed units of {name} keep running. Its state could not be read: {error.diagnostic.message}"
@@ -94,8 +108,9 @@ def update_source_locks(
 ) -> Report:
     """Update the working tree's locks, or with `check_only` report stale ones as NYL-SOURCE-LOCKS-STALE.
 
-    `target` selects one DeploymentTarget's locks, and `names` selects locks by owner. Raises NYL-SOURCE-MISSING for a
-    deleted revision, and NYL-REMOTE-UNAVAILABLE.
+    `target` selects only the locks of one Kubernetes DeploymentTarget, and `names` selects locks by owner. The report
+    lists the stale locks under `moved`, even with `check_only`. Raises NYL-SOURCE-MISSING for a deleted revision, and
+    NYL-REMOTE-UNAVAILABLE.
     """
     locks = filter_locks(_all_locks(workspace, target), names)
     remotes: dict[str | None, SourceRemote] = {}
@@ -113,9 +128,9 @@ def update_source_locks(
 
 
 def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], ignored_environment: str = "") -> Edit:
-    """Write an edit, or raise the errors that it would introduce outside the ignored environment.
+    """Write an edit, or raise the errors that it would introduce, except those in `ignored_environment`.
 
-    `fixes` replaces their fixes, by code.
+    An error whose code is in `fixes` is raised with that advice instead of its own.
     """
     edited = workspace.project_of(EditedTree(workspace.worktree_files, edit))
     folder = workspace.project_folder
@@ -143,6 +158,10 @@ def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], 
 
 
 def _all_locks(workspace: Workspace, target: str | None) -> list[SourceLock]:
+    """Return the locks of the environments and units, and those of the Kubernetes resources, or only a target's.
+
+    Each search has its own `try`, so that the errors of both are raised together.
+    """
     project = workspace.worktree
     problems = Problems()
     locks: set[SourceLock] = set()
@@ -165,6 +184,7 @@ def _all_locks(workspace: Workspace, target: str | None) -> list[SourceLock]:
 def _pinned_fields(
     workspace: Workspace, repositories: Mapping[str, GitRepository], unit: RenderedUnit
 ) -> Iterator[PinnedField]:
+    """Yield the unit's sources that have both a revision and a commit."""
     for source in workspace.driver_of(unit).inputs(unit.spec).sources:
         if source.revision is None or source.commit is None:
             continue

@@ -1,8 +1,14 @@
-"""`nyl exec`: run a held unit's CLI against its recorded configuration.
+"""`nyl exec`: run a held unit's tool against the configuration that nyl's state records for the unit.
 
-One transition records the repair and releases the lease before the tool starts. After that, the hold protects the unit.
-If the tool does not start, or leaves the unit's state unchanged, a second transition withdraws the repair. In this
-order, a killed command always leaves a repair.
+Suppose that a person holds `db`, and uses `nyl exec` to run `terraform state rm`. That changes the *tool's state*, here
+Terraform's, outside a reconcile. nyl records such a command as a *repair* in its own state, so that the unit's next
+execution requires approval. `exec_unit_tool` has three steps:
+
+1. Record the repair in a transition commit, and release the lease. From then on, the hold protects the unit.
+2. Run the tool.
+3. If the tool did not start, or left its state unchanged, withdraw the repair in a second transition commit.
+
+The repair is recorded first, so that it remains even if the command is killed.
 """
 
 from collections.abc import Callable, Sequence
@@ -69,11 +75,11 @@ class ToolOutcome(Struct, frozen=True):
     """None for a tool that was not started."""
     cancelled: bool = False
     is_unchanged: bool = False
-    """Whether the unit's state is known to be the same as before."""
+    """Whether the tool's state is known to be the same as before."""
 
 
 class _RepairResult(Struct, frozen=True):
-    """The recorded repair and the tool's outcome."""
+    """The tool's outcome, and the report of the last transition commit: the repair's, or its withdrawal's."""
 
     report: Report
     arguments: tuple[str, ...]
@@ -86,11 +92,14 @@ class _RepairRecorder(Struct):
 
     workspace: Workspace
     document: DesiredUnit
+    """The unit as nyl's state described it when the checkout was prepared."""
     arguments: tuple[str, ...]
     reason: str
     source_commit: str | None
     repair: Repair | None = None
+    """The repair that `record` has written."""
     earlier_repair: Repair | None = None
+    """The repair that `record` has replaced, and that `withdraw` restores."""
 
     def record(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Record the repair, unless the unit changed after its checkout was prepared."""
@@ -139,6 +148,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     identity = commit_identity(workspace, operation.author)
     (unit,) = named_units(operation.environment, (request.unit,))
     store = state_of(workspace, operation.environment)
+    # Read nyl's state without the lease. Only if a dead run is not imported yet, `take_lease` waits for that or fails.
     take_lease = partial(take, workspace, store, operation, identity)
     snapshot = imported_state(store, workspace.clock.now(), take_lease)
     document = require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
@@ -146,14 +156,16 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     recorded_unit = units.read((document,))[unit]
     if isinstance(recorded_unit, NylError):
         raise recorded_unit
-    receipt = ledger_of(store, snapshot).facts_of(unit)
+    receipt = ledger_of(store, snapshot).facts_of(unit)  # The previous execution's results, for the driver.
     warnings = check_recorded_secrets(workspace, snapshot, [unit])
 
     def record_and_run(context: "UnitContext") -> _RepairResult:
         masked_arguments = tuple(context.masker.mask(argument) for argument in request.arguments)
         reason = context.masker.mask(request.reason)
+        # This omits the ID of `terraform import`, which can be a secret.
         stored_arguments = stored_command(document.unit.kind, masked_arguments)
         recorder = _RepairRecorder(workspace, document, stored_arguments, reason, units.source_commit)
+        # `operate` takes the lease, writes the transition commit and releases the lease.
         report = operate(workspace, operation, recorder.record)
         faults.point(f"after the record of a repair of {unit}")
         progress = partial(workspace.progress, operation.environment)
@@ -186,7 +198,7 @@ def run_unit_tool(
     *,
     compares_state: bool = False,
 ) -> ToolOutcome:
-    """Prepare a recorded unit's tool and run it. With `compares_state`, read the unit's state before and after."""
+    """Prepare a recorded unit's tool and run it. With `compares_state`, read the tool's state before and after."""
     from nyl.units.commands.steps import interruption_reason
     from nyl.units.execution import native, state_version
 
@@ -222,7 +234,10 @@ def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "Un
 
 
 def _has_saved_state(tool: NativeCommand, result: ToolResult) -> bool:
-    """Return whether the state has all of a tool's changes. A kept file, such as `errored.tfstate`, has others."""
+    """Return whether the tool has saved all of its changes in its state.
+
+    It has not if it left a file that the driver lists in `keeps`, such as Terraform's `errored.tfstate`.
+    """
     return result.exit_code in _ORDINARY_EXIT_CODES and not any(file.exists() for file in tool.keeps)
 
 
@@ -265,6 +280,7 @@ def _start_error(environment: str, unit: str, failed: Failed) -> Diagnostic:
 
 
 def _not_withdrawn_warning(environment: str, unit: str, error: NylError) -> Diagnostic:
+    """Warn that the unit's next execution requires approval, because the repair could not be withdrawn."""
     return Diagnostic(
         Code.APPROVAL_MISSING,
         f"The command left the state of unit {unit} unchanged, but stays recorded as a repair. "

@@ -1,4 +1,11 @@
-"""`nyl get`: list what the project declares and the state records, or read one value as a reference would."""
+"""`nyl get`: list what the project declares and nyl's state records, or read one value.
+
+Each subcommand has one public function, such as `list_outputs` for `nyl get outputs`. Most return one row per item.
+`output_value` and `artifact_value` return the value that a unit would receive from a reference such as `fromUnit`.
+
+`names` are the environments given with -e, or empty for all. A `revision` parameter is a commit of nyl's state to read
+instead of the latest one. It is unrelated to the source revision of an environment.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -37,7 +44,7 @@ from nyl.state.storage import codec
 
 @dataclass(frozen=True)
 class ListedEnvironment:
-    """An environment. `source` is its revision, pin or PromotionPath, or the working tree's commit."""
+    """An environment. `source` is its PromotionPath, pinned commit or revision, or the working tree's commit."""
 
     environment: str
     labels: Mapping[str, str]
@@ -58,12 +65,13 @@ class ListedWithPreviews(ListedEnvironment):
 
 @dataclass(frozen=True)
 class ListedUnit:
-    """A unit that is declared, recorded or both. `state` is its recorded lifecycle, if any."""
+    """A unit that is declared, recorded or both."""
 
     environment: str
     unit: str
     kind: str
     state: str | None
+    """Its recorded lifecycle, if any: `active`, `deleting`, `held` or `retained`."""
     run: str | None
     """The run of its receipt."""
     file: str | None
@@ -92,7 +100,7 @@ class ListedArtifact:
 
 @dataclass(frozen=True)
 class ListedRun:
-    """A run that is in progress or has unimported results."""
+    """A run that is in progress or has unimported results. Its `state` is `running` or `finished`."""
 
     environment: str
     run: str
@@ -106,7 +114,7 @@ class ListedRun:
 
 
 class ListedAttestation(Struct, frozen=True):
-    """An attestation's last result in a state. `scope` is a unit name or `environment`."""
+    """An attestation's last result for a version. `scope` is a unit name or `environment`."""
 
     scope: str
     name: str
@@ -115,7 +123,7 @@ class ListedAttestation(Struct, frozen=True):
 
 
 class ListedState(Struct, frozen=True):
-    """A settled state. Its age is measured from `since`."""
+    """A version, as `nyl get states` lists it. The environment settled on it at `since`, where its age starts."""
 
     environment: str
     desired_commit: str
@@ -144,6 +152,7 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
     if not names:
         for name, refs in states.undeclared_states().items():
             listed.append(ListedEnvironment(name, {}, "not declared", refs.desired_ref, refs.observed_ref, file=None))
+    # In a project with previews, every row has the fields of a preview.
     if previews or uses_previews:
         return [*(ListedWithPreviews(**vars(each)) for each in listed), *map(_listed_preview, previews)]
     return listed
@@ -203,6 +212,7 @@ def list_promotions(workspace: Workspace, names: Sequence[str], revision: str | 
         return {"environment": name, "applied": summary.applied, **problem, **stored}
 
     states, selected = _batch(workspace, names)
+    # A missing state is an error only for an environment that was named.
     read = _snapshot if names else _snapshot_if_initialized
     return [
         entry(name, snapshot, record)
@@ -219,6 +229,8 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
     """
     environment = environment_named(workspace, name)
     rendering = workspace.worktree.render(environment)
+    # Add the dependencies that drivers find in the units' source files: the directories of Terragrunt's `dependency`
+    # blocks, and resources that a module reads, as with `terraform_remote_state`.
     if analyzes_sources(rendering.units.values(), workspace.driver_of):
         from nyl.engine.prepare.derived.directories import DirectoryEdges
         from nyl.engine.prepare.derived.resources import ResourceEdges
@@ -243,10 +255,11 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
 def output_value(
     workspace: Workspace, environment: str, unit: str, output: str, revision: str | None, *, allow_stale: bool
 ) -> Any:
-    """Resolve an output, now or at a `revision` of the state.
+    """Resolve an output as a reference would. Raises NYL-VALUE-UNRESOLVED if the unit has no current receipt.
 
-    Raises NYL-VALUE-UNRESOLVED if a reference would not resolve, or with `allow_stale` if no value is recorded.
+    With `allow_stale`, an outdated receipt is read anyway, with a warning.
     """
+    # `pointer` is a reference's location in a spec, and this one is in none.
     reference = Reference(pointer="", producer=UnitAddress(unit, environment), output=output)
     return _value(workspace, environment, reference, revision, allow_stale=allow_stale)
 
@@ -295,7 +308,7 @@ def unit_documents(
 
 
 def list_states(workspace: Workspace, environment: str, limit: int) -> list[ListedState]:
-    """List the latest states, newest first."""
+    """List the latest versions, newest first."""
     store = state_of(workspace, environment)
     versions = SettledStates(store, store.read())
     now = workspace.clock.now()
@@ -401,7 +414,7 @@ def _snapshot(states: States, name: str, revision: str | None) -> StateSnapshot:
 
 def _kind(declared: RenderedUnit | None, recorded: UnitIdentity | None) -> str:
     """Return the incarnation's kind, falling back to the declared and then the recorded kind."""
-    if recorded is not None and recorded.uid is not None:
+    if recorded is not None and recorded.uid is not None:  # Only an incarnation has a `uid`.
         return recorded.kind
     if declared is not None:
         return declared.kind
@@ -422,6 +435,7 @@ def _snapshots(workspace: Workspace, names: Sequence[str], revision: str | None)
 
 
 def _receipts(workspace: Workspace, names: Sequence[str], revision: str | None) -> Iterator[tuple[str, str, Receipt]]:
+    """Yield each receipt with its environment and unit."""
     for name, snapshot in _snapshots(workspace, names, revision):
         for unit, observed in sorted(snapshot.observed.items()):
             if observed.receipt:
@@ -440,6 +454,7 @@ def _ordered(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
 def _value(
     workspace: Workspace, environment: str, reference: Reference, revision: str | None, *, allow_stale: bool
 ) -> Any:
+    """Read a value from the producer's receipt. In the latest state, it must also be current at the source commit."""
     store, snapshot = recorded_state(workspace, environment, revision)
     unit = reference.producer.unit
     desired = snapshot.desired.get(unit)

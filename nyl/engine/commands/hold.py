@@ -1,4 +1,12 @@
-"""`nyl hold` and `nyl resume`: freeze and unfreeze units during an incident."""
+"""`nyl hold` and `nyl resume`: freeze and unfreeze units during an incident.
+
+`nyl hold -e prod --unit db` normally takes the lease and marks the unit as held in its *document*, its entry in the
+desired state. If another command has the lease, there are three cases:
+
+* A live run that executes units is sent the hold. It does not start `db`, and writes the hold with its results.
+* A command that runs no units reads no holds, so `nyl hold` waits for the lease.
+* A dead run is imported first. If a person has broken its lease, `nyl hold` fails instead.
+"""
 
 from collections.abc import Sequence
 from datetime import timedelta
@@ -22,26 +30,29 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable
 
 _SHORT_OPERATION = timedelta(seconds=30)
-"""The minimum wait for a lease holder that runs no units, and so reads no holds."""
+"""The minimum wait for the lease if the holds cannot be sent to the command that has it."""
 
 _TRIES = 3
+"""The attempts that can fall back to sending the holds or waiting. The error of one more attempt is final."""
 
 _NO_COMMIT = "0" * 40
+"""Stands for HEAD in a repository that has no commit yet."""
 
 _SHOWN_CHARACTERS = 64
 """The number of characters to print of an invalid name."""
 
 
 class _HoldRequest(Struct, frozen=True):
-    """The units to hold, and the kinds declared in the working tree."""
+    """The units to hold. One that the state lacks gets a new document, which needs a kind and a source commit."""
 
     units: tuple[str, ...]
     reason: str
     kinds: dict[str, tuple[str, str]]
+    """The apiVersion and kind of each unit that the working tree declares for the environment."""
     head: str
 
     def state_change(self, snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
-        """Return the held documents. Existing holds are unchanged."""
+        """Return the change that marks the units as held. Existing holds are unchanged."""
         new_hold = self.hold_by(actor)
         record = snapshot.environment_record
         source_commit = record.source_commit if record else self.head
@@ -50,7 +61,7 @@ class _HoldRequest(Struct, frozen=True):
         for unit in self.units:
             before = snapshot.desired.get(unit)
             after = ensure_held(snapshot.environment, unit, before, new_hold, declared)
-            if after is not before:
+            if after is not before:  # A unit that is already held keeps the same object.
                 documents[unit] = after
         entries = {unit: _summary_entry("held", self.reason) for unit in documents}
         return StateChange(
@@ -71,22 +82,23 @@ class _HoldRequest(Struct, frozen=True):
 
 
 def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> Report:
-    """Hold units in any lifecycle state.
+    """Hold units, even if they were never deployed or are being removed.
 
-    A run in progress receives the holds, starts none of the units, and writes the holds with its results. Raises
-    NYL-UNIT-UNKNOWN for an invalid name, and the errors of `operate_after_import`.
+    Raises NYL-UNIT-UNKNOWN for an invalid name, and the errors of `operate_after_import`.
     """
     request = _hold_request(workspace, operation, units, reason)
+    # The first attempt ignores --wait-lease, so that a run in progress receives the holds immediately.
     attempt = replace(operation, wait_lease=None)
     for _ in range(_TRIES):
         try:
             return operate_after_import(workspace, attempt, request.state_change)
         except LeaseUnavailable as occupied:
-            run_may_be_alive = occupied.held
+            run_may_be_alive = occupied.held  # False if the lease belongs to a dead run.
             if run_may_be_alive:
                 report = _send(workspace, operation, request, occupied)
                 if report is not None:
                     return report
+            # The holds were not sent, so try again and wait for the lease.
             minimum_wait = _SHORT_OPERATION if run_may_be_alive else timedelta(0)
             wait = max(operation.wait_lease or timedelta(0), minimum_wait)
             has_already_waited = attempt.wait_lease == wait
@@ -97,7 +109,7 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
 
 
 def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]) -> Report:
-    """Lift holds, so that the units return to their previous lifecycle state or pending deletion.
+    """Lift holds, so that each unit continues as before the hold, or with its pending deletion.
 
     Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate_after_import`.
     """
@@ -145,9 +157,10 @@ def _resumption(snapshot: StateSnapshot, units: tuple[str, ...]) -> StateChange:
         if before is None:
             raise _nothing_to_resume(snapshot, unit)
         after = lift_hold(before)
-        if after is not before:
+        if after is not before:  # A unit that is not held keeps the same object.
             documents[unit] = after
     entries = {unit: _summary_entry("resumed", "") for unit in documents}
+    # A repair is a change with `nyl exec` during the hold. The unit's next execution then requires approval.
     approval_warnings = tuple(
         repair_approval_warning(snapshot.environment, unit, repair)
         for unit in sorted(documents)
