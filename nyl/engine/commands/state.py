@@ -45,7 +45,7 @@ from nyl.state.store import StateStore
 if TYPE_CHECKING:
     from nyl.state.init import InitRequest
 
-_SHOWN = 8
+_MAX_LISTED = 8
 
 
 class PastTransition(Struct, frozen=True):
@@ -74,9 +74,9 @@ def initialize_state(workspace: Workspace, name: str, author: Identity | None) -
 
     Raises NYL-COMMIT-IDENTITY-MISSING before contacting the remote, NYL-STATE-EXISTS and NYL-STATE-DIVERGED.
     """
-    founder = _founder(workspace, author)
+    request = _init_request(workspace, author)
     store = state_of(workspace, name)
-    return _init_report(name, store, store.initialize(founder))
+    return _init_report(name, store, store.initialize(request))
 
 
 def initialize_states(workspace: Workspace, selection: Selection, author: Identity | None) -> Report:
@@ -91,20 +91,19 @@ def initialize_states(workspace: Workspace, selection: Selection, author: Identi
     selected = select_environments(project.environments, project.groups, selection)
     if not selected:
         raise NylError(Code.ENVIRONMENT_UNKNOWN, "The project has no environments.", "run `nyl create environment dev`")
-    founder = _founder(workspace, author)
-    sections = tuple(_initialize_if_missing(workspace, environment.name, founder) for environment in selected)
-    details = {
-        "initialized": [section.environment for section in sections if section.written],
-        "alreadyInitialized": [section.environment for section in sections if section.desired and not section.written],
-    }
+    request = _init_request(workspace, author)
+    sections = tuple(_initialize_if_missing(workspace, environment.name, request) for environment in selected)
+    created = [section.environment for section in sections if section.written]
+    existing = [section.environment for section in sections if section.desired and not section.written]
+    details = {"initialized": created, "alreadyInitialized": existing}
     return Report(ReportKind.OPERATION, sections, operation="state-init", details=details)
 
 
 def reinitialize_state(workspace: Workspace, name: str, author: Identity | None) -> Report:
     """Create a state on the history of a deleted or moved one (`--fresh`). Raises NYL-STATE-EXISTS."""
-    founder = _founder(workspace, author)
+    request = _init_request(workspace, author)
     store = state_of(workspace, name)
-    return _init_report(name, store, store.initialize_anew(founder))
+    return _init_report(name, store, store.initialize_anew(request))
 
 
 def past_transitions(workspace: Workspace, name: str, unit: str | None, limit: int | None) -> list[PastTransition]:
@@ -201,33 +200,33 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
         if document is None:
             raise no_such_unit(snapshot.environment, unit, snapshot.desired)
         obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None)
-        is_incarnation = document.lifecycle is LifecycleState.ACTIVE and document.unit.uid is not None
-        unused = is_incarnation and not may_exist(document, snapshot.observed.get(unit))
-        if obstacle is not None and not unused:
+        is_active = document.lifecycle is LifecycleState.ACTIVE and document.unit.uid is not None
+        is_active_without_resources = is_active and not may_exist(document, snapshot.observed.get(unit))
+        if obstacle is not None and not is_active_without_resources:
             raise _unit_in_use(snapshot.environment, unit, *obstacle)
-    after = dict.fromkeys(units)
+    deleted = dict.fromkeys(units)
     results = {unit: {"result": "forgotten", "uid": snapshot.desired[unit].unit.uid} for unit in units}
-    used = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
+    with_resources = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
     return StateChange(
         DraftTransition(
-            desired=after,
+            desired=deleted,
             observed=dict.fromkeys(unit for unit in units if unit in snapshot.observed),
             summary={"units": results},
-            consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, after)),
+            consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, deleted)),
         ),
         count=f"{len(units)} forgotten",
         details={"forgotten": list(units)},
-        diagnostics=tuple(_left_in_place(snapshot.environment, snapshot.desired[unit]) for unit in used),
+        diagnostics=tuple(_left_in_place(snapshot.environment, snapshot.desired[unit]) for unit in with_resources),
     )
 
 
-def _founder(workspace: Workspace, author: Identity | None) -> "InitRequest":
+def _init_request(workspace: Workspace, author: Identity | None) -> "InitRequest":
     from nyl.state.init import InitRequest
 
     return InitRequest(commit_identity(workspace, author), runner_name(workspace.environ), nyl.__version__)
 
 
-def _initialize_if_missing(workspace: Workspace, name: str, founder: "InitRequest") -> EnvironmentReport:
+def _initialize_if_missing(workspace: Workspace, name: str, request: "InitRequest") -> EnvironmentReport:
     try:
         store = state_of(workspace, name)
         try:
@@ -235,7 +234,7 @@ def _initialize_if_missing(workspace: Workspace, name: str, founder: "InitReques
         except NylError as error:
             if error.diagnostic.code is not Code.STATE_MISSING:
                 raise
-            report = _init_report(name, store, store.initialize(founder))
+            report = _init_report(name, store, store.initialize(request))
             return replace(report.environments[0], details=report.details)
         store.check_project(snapshot)
     except NylError as error:
@@ -247,10 +246,11 @@ def _initialize_if_missing(workspace: Workspace, name: str, founder: "InitReques
 def _init_report(name: str, store: StateStore, record: StateRecord) -> Report:
     snapshot = store.read()
     location = stored_location(store.refs.location)
-    earlier = [run for run, ref in {**snapshot.runs, **snapshot.evidence}.items() if ref.record.location == location]
+    run_refs = {**snapshot.runs, **snapshot.evidence}
+    earlier_runs = [run for run, ref in run_refs.items() if ref.record.location == location]
     section = EnvironmentReport(
         name,
-        diagnostics=tuple(started_over(store.refs, run) for run in earlier[:1]),
+        diagnostics=tuple(started_over(store.refs, run) for run in earlier_runs[:1]),
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
         written=frozenset({"desired", "observed"}),
@@ -268,24 +268,23 @@ def _init_report(name: str, store: StateStore, record: StateRecord) -> Report:
 
 def _past_transition(entry: TransitionCommit) -> PastTransition:
     record = entry.record
-    results = {
-        unit: str(summary[key])
-        for unit, summary in record.units.items()
-        for key in ("result", "finding")
-        if isinstance(summary, dict) and key in summary
-    }
+    results: dict[str, str] = {}
+    for unit, summary in record.units.items():
+        for key in ("result", "finding"):
+            if isinstance(summary, dict) and key in summary:
+                results[unit] = str(summary[key])
     return PastTransition(
-        entry.at,
-        record.trailers.get(OPERATION, ""),
-        entry.author,
-        record.trailers.get(SOURCE_COMMIT),
-        record.run,
-        entry.commit,
-        results,
-        record.summary.get("sequence") or record.summary.get("appliedPromotionSequence"),
-        record.summary.get("attestation"),
-        record.waived or None,
-        record.summary.get("rollback") or None,
+        at=entry.at,
+        operation=record.trailers.get(OPERATION, ""),
+        author=entry.author,
+        source=record.trailers.get(SOURCE_COMMIT),
+        run=record.run,
+        commit=entry.commit,
+        results=results,
+        promotion=record.summary.get("sequence") or record.summary.get("appliedPromotionSequence"),
+        attestation=record.summary.get("attestation"),
+        waived=record.waived or None,
+        rollback=record.summary.get("rollback") or None,
     )
 
 
@@ -315,9 +314,11 @@ def _check_deletable(teardowns: Teardowns) -> None:
         if document.unit.uid is not None and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
     for unit, decision in teardowns.decide().items():
-        foreign = [name for name in decision.others if name not in recorded]
-        if decision.status is TeardownStatus.HAS_PRODUCERS and foreign:
-            problems.add(_retained_error(environment, unit, foreign))
+        if decision.status is not TeardownStatus.HAS_PRODUCERS:
+            continue
+        producers_elsewhere = [name for name in decision.others if name not in recorded]
+        if producers_elsewhere:
+            problems.add(_retained_error(environment, unit, producers_elsewhere))
     for unit, error in teardowns.record.errors.items():
         problems.add(error.about(environment=environment, unit=unit))
     problems.raise_any()
@@ -365,7 +366,7 @@ def _deletion_change(snapshot: StateSnapshot) -> StateChange:
 def _in_use(snapshot: StateSnapshot, left: list[str]) -> NylError:
     environment = snapshot.environment
     tombstones = [name for name in left if snapshot.desired[name].lifecycle is LifecycleState.RETAINED]
-    shown = ", ".join(left[:_SHOWN]) + (f" and {len(left) - _SHOWN} more" if len(left) > _SHOWN else "")
+    shown = ", ".join(left[:_MAX_LISTED]) + (f" and {len(left) - _MAX_LISTED} more" if len(left) > _MAX_LISTED else "")
     drop = [
         Sentence(f", or drop the tombstone {name} with ", command("state forget", environment, unit=name))
         for name in tombstones

@@ -1,6 +1,6 @@
 """`nyl verify`: check deployed units for drift. The lease is taken only to write new findings."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from functools import partial
 
@@ -32,7 +32,7 @@ from nyl.engine.commands.verify_reports import (
     with_pause,
     with_recorded_checks,
 )
-from nyl.engine.execution.executor import open_executor
+from nyl.engine.execution.executor import UnitExecutor, open_executor
 from nyl.engine.model.requests import SourceChoice, VerifyRequest, check_unit_names, units_by_environment
 from nyl.engine.model.results import AttestationReport, EnvironmentReport, Finding, Report, ReportKind, UnitReport
 from nyl.engine.prepare.environment import checkout_warning
@@ -67,8 +67,8 @@ class _Results(Struct, frozen=True):
 
     units: tuple[UnitReport, ...]
     checks: tuple[ReceiptVerification, ...]
-    read: Mapping[str, RecordedUnit]
-    warnings: tuple[Diagnostic, ...]
+    recorded: Mapping[str, RecordedUnit]
+    diagnostics: tuple[Diagnostic, ...]
     attestations: tuple[AttestationReport, ...] = ()
     """The environment's attestations."""
     unconfirmed: Mapping[str, str] = {}
@@ -131,20 +131,22 @@ class _Verification:
 
         No check runs while a dead run is unimported, because its finding could not be recorded.
         """
-        snapshot = imported_state(self._store, self._workspace.clock.now(), lambda: self._transaction.take(None))
+        take_lease = partial(self._transaction.take, progress=None)
+        snapshot = imported_state(self._store, self._workspace.clock.now(), take_lease)
         results = (yield from self._check_units(snapshot)).with_state(snapshot)
         if self._workspace.cancelled():
             raise _cancelled(self._name)
         write_errors: tuple[Diagnostic, ...] = ()
-        landed = Landed(None, None)
+        landed = Landed(desired=None, observed=None)
         if self._has_new_findings(results, snapshot):
             try:
                 landed, results = self._write(results)
             except NylError as error:
                 write_errors = error.about(environment=self._name).diagnostics
         environment = self._workspace.worktree.environments[self._name]
-        problems = (*results.warnings, *self._diagnostics(results, snapshot), *write_errors)
-        repairs = (keeping_version(each, environment, snapshot.override, snapshot.desired) for each in problems)
+        problems = (*results.diagnostics, *self._diagnostics(results, snapshot), *write_errors)
+        diagnostics = (keeping_version(each, environment, snapshot.override, snapshot.desired) for each in problems)
+        written: frozenset[str] = frozenset({"observed"} if landed.observed else ())
         report = EnvironmentReport(
             self._name,
             results.units,
@@ -152,8 +154,8 @@ class _Verification:
             source=_source(snapshot) or None,
             desired=snapshot.desired_commit,
             observed=landed.observed or snapshot.observed_commit,
-            written=frozenset({"observed"} if landed.observed else ()),
-            diagnostics=tuple(repairs),
+            written=written,
+            diagnostics=tuple(diagnostics),
             exit_hints=(Exit.FAILED,) if results.unconfirmed else (),
             attestations=results.attestations,
             redeploy=redeploy_command(environment, snapshot),
@@ -204,19 +206,10 @@ class _Verification:
             return (), ()
         receipts = {name: self._receipt(snapshot, name) for name in read}
         with open_executor(self._invocation, self._recorded) as executor:
-            outcomes = yield from executor.in_parallel(
-                lambda name, own: partial(own.verify, read[name], receipts[name]), read
-            )
+            outcomes = yield from _verify_each(executor, read, receipts)
             # An upgrade must not schedule a repair, so drift counts only if it occurs with the earlier files too.
-            earlier = {
-                name: replace(read[name], place=place)
-                for name, outcome in outcomes.items()
-                if isinstance(outcome, Verified) and outcome.drifted
-                if predates_clone_checkouts(snapshot.observed[name]) and (place := read[name].place.earlier)
-            }
-            repeated = yield from replace(executor, warnings=[]).in_parallel(
-                lambda name, own: partial(own.verify, earlier[name], receipts[name]), earlier
-            )
+            to_repeat = _drifted_with_old_checkouts(read, outcomes, snapshot)
+            repeated = yield from _verify_each(replace(executor, warnings=[]), to_repeat, receipts)
         for name, outcome in repeated.items():
             if isinstance(outcome, Verified) and not outcome.drifted:
                 outcomes[name] = outcome
@@ -228,11 +221,11 @@ class _Verification:
             assert receipt is not None
             document = read[name].document
             upstream = upstream_runs(snapshot, name) if declared_names(document.spec) else {}
-            is_withheld = self._lacks_withheld_credentials(read[name], outcome)
+            is_withheld = self._needs_withheld_credentials(read[name], outcome)
             checks.append(ReceiptVerification(document, receipt, outcome, now, upstream, is_withheld))
         return tuple(checks), tuple(executor.warnings)
 
-    def _lacks_withheld_credentials(self, recorded: RecordedUnit, outcome: VerifyOutcome) -> bool:
+    def _needs_withheld_credentials(self, recorded: RecordedUnit, outcome: VerifyOutcome) -> bool:
         """Return whether a check failed for lack of credentials, and CI withholds all that are known to be missing."""
         environ = self._workspace.environ
         unit = recorded.unit
@@ -241,7 +234,9 @@ class _Verification:
             return False
         spec = unit.rendered.spec
         has_env_secrets = self._workspace.config.secrets.provider is SecretsProviderKind.ENV
-        return not missing_credentials(spec, environ, secret_keys(unit.driver, spec), has_env_secrets=has_env_secrets)
+        keys = secret_keys(unit.driver, spec)
+        missing_but_not_withheld = missing_credentials(spec, environ, keys, has_env_secrets=has_env_secrets)
+        return not missing_but_not_withheld
 
     def _receipt(self, snapshot: StateSnapshot, name: str) -> ReceiptFacts:
         observed = snapshot.observed[name]
@@ -272,9 +267,12 @@ class _Verification:
             return replace(results, units=units, checks=checks).with_state(snapshot)
 
         with self._transaction.lease("writing the findings") as session:
-            return decide_and_write(
-                session, decide, lambda valid: (session.conclude(self._transition(valid, session)), valid)
-            )
+
+            def write(valid: _Results) -> tuple[Landed, _Results]:
+                landed = session.conclude(self._transition(valid, session))
+                return landed, valid
+
+            return decide_and_write(session, decide, write)
 
     def _transition(self, results: _Results, session: Session) -> Transition:
         known = session.snapshot.observations
@@ -305,7 +303,8 @@ class _Verification:
         for row in results.units:
             if row.verdict is Finding.DRIFTED:
                 observed = snapshot.observed.get(row.unit)
-                diagnostics.append(verify_drift_warning(self._drifted(results.read[row.unit], observed, row.detail)))
+                drifted = self._drifted(results.recorded[row.unit], observed, row.detail)
+                diagnostics.append(verify_drift_warning(drifted))
             elif row.verdict is Finding.ERROR and row.unit in checked:
                 diagnostics.append(verify_failed(self._name, row.unit, row.detail))
             elif row.unit in withheld:
@@ -317,12 +316,38 @@ class _Verification:
         return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, verified))
 
     def _drifted(self, recorded: RecordedUnit, observed: ObservedUnit | None, detail: str) -> DriftedUnit:
-        document = recorded.document
-        safe = recovery_policy(recorded.unit, document.resolved_spec) is RecoveryPolicy.CONVERGE
-        policy = effective_policy(recorded.unit.rendered.approval, observed)
-        is_repaired = repair_of(observed) is not None
-        has_plan = recorded.unit.reports_digest
-        return DriftedUnit(self._name, document, detail, safe, self._repair, policy, is_repaired, has_plan)
+        return DriftedUnit(
+            self._name,
+            recorded.document,
+            detail,
+            safe=recovery_policy(recorded.unit, recorded.document.resolved_spec) is RecoveryPolicy.CONVERGE,
+            repair=self._repair,
+            policy=effective_policy(recorded.unit.rendered.approval, observed),
+            repaired=repair_of(observed) is not None,
+            has_plan=recorded.unit.reports_digest,
+        )
+
+
+def _verify_each(
+    executor: UnitExecutor, units: Mapping[str, RecordedUnit], receipts: Mapping[str, ReceiptFacts]
+) -> Job[dict[str, VerifyOutcome]]:
+    def task(name: str, unit_executor: UnitExecutor) -> Callable[[], VerifyOutcome]:
+        return partial(unit_executor.verify, units[name], receipts[name])
+
+    return executor.in_parallel(task, units)
+
+
+def _drifted_with_old_checkouts(
+    units: Mapping[str, RecordedUnit], outcomes: Mapping[str, VerifyOutcome], snapshot: StateSnapshot
+) -> dict[str, RecordedUnit]:
+    found: dict[str, RecordedUnit] = {}
+    for name, outcome in outcomes.items():
+        has_drifted = isinstance(outcome, Verified) and outcome.drifted
+        if not has_drifted or not predates_clone_checkouts(snapshot.observed[name]):
+            continue
+        if old_checkouts := units[name].place.earlier:
+            found[name] = replace(units[name], place=old_checkouts)
+    return found
 
 
 def _cancelled(environment: str) -> NylError:

@@ -37,7 +37,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
 _COUNTED = (Finding.DRIFTED, Finding.ERROR)
-NOT_DEPLOYED = phrased("it has no receipt", "it is not deployed yet")
+NOT_DEPLOYED = phrased("it has no receipt", for_people="it is not deployed yet")
 _DEPLOYED = (LifecycleState.ACTIVE, LifecycleState.HELD)
 _UNCHECKED = (Finding.UNVERIFIED, Finding.ERROR)
 _KEEP_CHANGE = "to keep the change, add it to the code"
@@ -131,7 +131,7 @@ def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_
     if observed.condition is not None:
         return f"it is {observed.condition.state.value}: {observed.condition.reason}"
     if receipt.execution_key != document.execution_key or has_attempt(document, observed):
-        return phrased("its receipt is out of date", "its latest changes are not deployed")
+        return phrased("its receipt is out of date", for_people="its latest changes are not deployed")
     return None if can_verify else f"it is {with_article(document.unit.kind)} that does not support verification"
 
 
@@ -164,8 +164,11 @@ def changed_observations(
 
     None deletes one that is no longer reported. A failed verification finds none and deletes none.
     """
+    if not found:
+        return {}
     changed = {kind: new for kind, new in found.items() if kind not in known or _content(known[kind]) != _content(new)}
-    return {**dict.fromkeys(known.keys() - found.keys()), **changed} if found else {}
+    deleted = dict.fromkeys(known.keys() - found.keys())
+    return {**deleted, **changed}
 
 
 def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateSnapshot) -> dict[str, Attestations]:
@@ -175,8 +178,8 @@ def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateS
         subject = Subject(check.document.unit.uid, check.receipt.execution_key, check.receipt.run)
         results = driver_results(check.attestations, check.at)
         stored = document_for(snapshot.attestations.get(check.unit), subject)
-        kept = stored and _without_passes(stored, check.revoked)
-        document = merge_results(kept, subject, results) or kept
+        unrevoked = _without_passes(stored, check.revoked) if stored else None
+        document = merge_results(unrevoked, subject, results) or unrevoked
         if document is not None and document != stored:
             changed[check.unit] = document
     return changed
@@ -184,13 +187,11 @@ def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateS
 
 def is_receipt_unchanged(look: ReceiptVerification, desired: DesiredUnit | None, observed: ObservedUnit | None) -> bool:
     """Return whether the verified receipt is still the unit's current receipt."""
-    same = desired is not None and desired.unit.uid == look.document.unit.uid
-    return (
-        same
-        and observed is not None
-        and observed.receipt == look.receipt
-        and why_unverified(desired or look.document, observed, can_verify=True) is None
-    )
+    if desired is None or desired.unit.uid != look.document.unit.uid:
+        return False
+    if observed is None or observed.receipt != look.receipt:
+        return False
+    return why_unverified(desired, observed, can_verify=True) is None
 
 
 def discard_outdated_results(
@@ -200,15 +201,11 @@ def discard_outdated_results(
 
     Attestations also describe the unit's dependencies, so they are discarded if one of those has executed.
     """
-    valid = tuple(
-        look
-        for look in looks
-        if is_receipt_unchanged(look, snapshot.desired.get(look.unit), snapshot.observed.get(look.unit))
-        and (not look.attestations or look.upstream.items() >= upstream_runs(snapshot, look.unit).items())
-    )
+    valid = tuple(look for look in looks if _is_still_valid(look, snapshot))
     outdated = {look.unit for look in looks} - {look.unit for look in valid}
     changed = phrased(
-        "its receipt or a dependency's changed while it was verified", "it or a dependency changed during the check"
+        "its receipt or a dependency's changed while it was verified",
+        for_people="it or a dependency changed during the check",
     )
     reports = tuple(
         replace(report, verdict=Finding.UNVERIFIED, detail=changed, health=None, failed_checks={})
@@ -239,7 +236,10 @@ def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnos
     suffix = " in an earlier verification, and could not run again" if row.verdict in _UNCHECKED else ""
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(row.failed_checks.items()):
-        for ending in [f": {' '.join(text.split())}" for text in texts] or [suffix]:
+        endings = [f": {' '.join(text.split())}" for text in texts]
+        if not endings:
+            endings = [suffix]
+        for ending in endings:
             message = f"`{name}` of unit {row.unit} failed{ending}"
             yield Diagnostic(Code.VERIFY_CHECK, message, fix, Severity.WARNING, environment, row.unit)
 
@@ -267,21 +267,9 @@ def verify_headline(environment: str, units: Sequence[UnitReport]) -> str:
 
 def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
     """Build the transition summary of the verified units."""
-    return {
-        "units": {
-            report.unit: {"finding": str(report.verdict)}
-            | ({"detail": str(report.detail)} if report.detail else {})
-            | ({_FAILED_CHECKS: sorted(report.failed_checks)} if report.failed_checks else {})
-            | ({"health": report.health} if report.health else {})
-            | (
-                {"attestations": {entry.name: entry.status.value for entry in report.attestations}}
-                if report.attestations
-                else {}
-            )
-            for report in sorted(units, key=lambda report: report.unit)
-            if report.verdict is not Finding.UNVERIFIED
-        }
-    }
+    by_name = sorted(units, key=lambda report: report.unit)
+    checked = [report for report in by_name if report.verdict is not Finding.UNVERIFIED]
+    return {"units": {report.unit: _summary_entry(report) for report in checked}}
 
 
 def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
@@ -334,6 +322,28 @@ def verify_withheld(environment: str, unit: str, why: str) -> Diagnostic:
     )
 
 
+def _is_still_valid(look: ReceiptVerification, snapshot: StateSnapshot) -> bool:
+    if not is_receipt_unchanged(look, snapshot.desired.get(look.unit), snapshot.observed.get(look.unit)):
+        return False
+    if not look.attestations:
+        return True
+    latest_runs = upstream_runs(snapshot, look.unit)
+    return all(look.upstream.get(address) == run for address, run in latest_runs.items())
+
+
+def _summary_entry(report: UnitReport) -> dict[str, object]:
+    entry: dict[str, object] = {"finding": str(report.verdict)}
+    if report.detail:
+        entry["detail"] = str(report.detail)
+    if report.failed_checks:
+        entry[_FAILED_CHECKS] = sorted(report.failed_checks)
+    if report.health:
+        entry["health"] = report.health
+    if report.attestations:
+        entry["attestations"] = {each.name: each.status.value for each in report.attestations}
+    return entry
+
+
 def _without_passes(document: Attestations, names: Sequence[str]) -> Attestations:
     results = document.results.items()
     kept = {name: entry for name, entry in results if name not in names or entry.result is not AttestationResult.PASS}
@@ -378,17 +388,17 @@ def _drift_fix(drifted: DriftedUnit) -> str:
     if drifted.document.lifecycle is LifecycleState.HELD:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
-    grant = GrantedOptions(
+    required = GrantedOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
         has_plan=drifted.has_plan,
         inputs=drifted.document.execution_key,
     )
-    step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=grant))
+    repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=required))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
-    otherwise = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", step)
+    or_discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", repair_step)
     if drifted.repair is DriftRepair.MANUAL:  # no unrelated commit repairs it, and a hold would stop the later stages
-        return Sentence(_KEEP_CHANGE, otherwise)
+        return Sentence(_KEEP_CHANGE, or_discard)
     hold = command("hold", environment, unit=unit, reason=REASON)
     finish = "; after that merge, resume the unit, check its plan and deploy it"
-    return Sentence(_KEEP_CHANGE, ", and until that is merged, hold the unit: run ", hold, finish, otherwise)
+    return Sentence(_KEEP_CHANGE, ", and until that is merged, hold the unit: run ", hold, finish, or_discard)
