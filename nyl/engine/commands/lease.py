@@ -42,14 +42,13 @@ def show_lease(workspace: Workspace, environment: str) -> Report:
     """Report the lease holder and the refs of dead runs, with one fetch and no lock."""
     access = recorded_store(workspace, environment).access
     tips = access.look()
-    coordination = access.coordination
     lease = access.lease(tips)
-    evidence = sorted(tips.of_runs(RunRefKind.EVIDENCE))
-    runs = coordination.runs(tips, {})
+    runs_with_late_results = sorted(tips.of_runs(RunRefKind.EVIDENCE))
+    runs = access.coordination.runs(tips, known={})
     details: dict[str, Any] = {
         "lease": _lease_document(lease) if lease else None,
         "runs": [_run_document(runs[run]) for run in sorted(runs)],
-        "evidence": evidence,
+        "evidence": runs_with_late_results,
         "breaks": [_break_document(broken) for broken in unrecorded_breaks(lease, runs)],
     }
     return Report(ReportKind.OPERATION, (EnvironmentReport(environment),), operation="lease-show", details=details)
@@ -128,8 +127,8 @@ def _break_document(broken: Break) -> Mapping[str, Any]:
 
 
 def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore | None:
-    usual = StateLocation.usual(name)
-    store = states.unchecked_at(name, usual)
+    default_location = StateLocation.usual(name)
+    store = states.unchecked_at(name, default_location)
     access = store.access
     try:
         tips = access.look()
@@ -137,14 +136,15 @@ def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore
         raise _lookup_error(unknown, unreachable) from unreachable
     if not tips.commits:
         return None
-    commits = [commit for ref in store.refs.state if (commit := tips.at(ref))]
-    record = next(filter(None, map(access.documents.record, commits)), None)
+    state_commits = [commit for ref in store.refs.state if (commit := tips.at(ref))]
+    records = (access.documents.record(commit) for commit in state_commits)
+    record = next((each for each in records if each), None)
     if record is None:
         return store
     if record.moved is not None:
         raise state_moved(store.refs, record.moved)
-    prefix = record.location.get("coordinationRefPrefix", usual.coordination_prefix)
-    return states.unchecked_at(name, replace(usual, coordination_prefix=prefix))
+    prefix = record.location.get("coordinationRefPrefix", default_location.coordination_prefix)
+    return states.unchecked_at(name, replace(default_location, coordination_prefix=prefix))
 
 
 def _lookup_error(unknown: NylError, unreachable: NylError) -> NylError:

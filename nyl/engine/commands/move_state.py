@@ -60,11 +60,11 @@ def move_state(workspace: Workspace, operation: StateOperation, url: str) -> Rep
     """
     environment = declared_environment(workspace, operation.environment)
     states = States(workspace)
-    target = states.store(environment)
-    source = _find(workspace, states, operation.environment, environment.state, url)
-    _check_published(states, operation.environment, source)
-    move = _StateMove(workspace, operation, source, target)
-    return operate_on(workspace, source, operation, move.change)
+    new_store = states.store(environment)
+    old_store = _find_in_repository(workspace, states, operation.environment, environment.state, url)
+    _check_published(states, operation.environment, old_store)
+    move = _StateMove(workspace, operation, old_store, new_store)
+    return operate_on(workspace, old_store, operation, move.change)
 
 
 def rename_environment(workspace: Workspace, operation: StateOperation, old: str, url: str | None) -> Report:
@@ -85,11 +85,11 @@ def rename_environment(workspace: Workspace, operation: StateOperation, old: str
     configured = environment.state
     if url is not None and not _same_repository(workspace, configured, url):
         configured = replace(configured, repository=RepositoryLocation(url))
-    source = _find_previous(states, old, configured)
-    _check_published(states, old, source)
-    move = _StateMove(workspace, operation, source, states.store(environment))
+    old_store = _find_by_old_name(states, old, configured)
+    _check_published(states, old, old_store)
+    move = _StateMove(workspace, operation, old_store, states.store(environment))
     try:
-        return operate_on(workspace, source, replace(operation, environment=old), move.rename)
+        return operate_on(workspace, old_store, replace(operation, environment=old), move.rename)
     except NylError as error:
         cause = error.diagnostic
         if cause.code not in (Code.LEASE_BROKEN, Code.RUN_UNIMPORTED) or cause.environment != old:
@@ -109,34 +109,37 @@ def move_units(
     """
     states = States(workspace)
     environments = (origin, operation.environment)
-    source, target = (states.store(declared_environment(workspace, name)) for name in environments)
+    old_store, new_store = (states.store(declared_environment(workspace, name)) for name in environments)
     invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
     for error in invocation.failures.values():
         raise error
     old, new = (invocation.rendered[name] for name in environments)
-    lags = old.environment.source.promotion_path and not new.environment.source.promotion_path
-    if lags and not old.rendering.units.keys().isdisjoint(units):
+    is_old_promoted = bool(old.environment.source.promotion_path)
+    is_new_promoted = bool(new.environment.source.promotion_path)
+    if is_old_promoted and not is_new_promoted and old.rendering.units.keys() & set(units):
         # The commit that deselects the units cannot be promoted before they have moved. Until then, they are skipped.
         old = render_environment(workspace, old.environment, new.source, invocation.sources)
-    move = _UnitMove(
-        workspace, operation, source, target, named_units(origin, units), old, new, require_hold=require_hold
-    )
-    at_source = replace(operation, environment=origin)
-    operate_on(workspace, source, at_source, move.retain)
-    return operate_on(workspace, source, at_source, move.transfer)
+    names = named_units(origin, units)
+    move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
+    old_operation = replace(operation, environment=origin)
+    operate_on(workspace, old_store, old_operation, move.retain)
+    return operate_on(workspace, old_store, old_operation, move.transfer)
 
 
-def _find(workspace: Workspace, states: States, environment: str, configured: StateLocation, url: str) -> StateStore:
+def _find_in_repository(
+    workspace: Workspace, states: States, environment: str, configured: StateLocation, url: str
+) -> StateStore:
     """Find the state in the repository at `url`, on the configured or the default refs."""
     repository = RepositoryLocation(url)
-    names = dict.fromkeys((replace(configured, repository=None), StateLocation.usual(environment)))
-    same = _same_repository(workspace, configured, url)
-    candidates = [location for location in names if not (same and location == replace(configured, repository=None))]
+    configured_refs = replace(configured, repository=None)
+    candidates = list(dict.fromkeys((configured_refs, StateLocation.usual(environment))))
+    if _same_repository(workspace, configured, url):
+        candidates.remove(configured_refs)
     for location in candidates:
         store = states.store_at(environment, replace(location, repository=repository))
-        commits = [store.access.look().at(ref) for ref in store.refs.state]
-        found = [commit for commit in commits if commit and store.access.documents.record(commit)]
-        if len(found) == len(commits):
+        fetched_tips = [store.access.look().at(ref) for ref in store.refs.state]
+        initialized_tips = [tip for tip in fetched_tips if tip and store.access.documents.record(tip)]
+        if len(initialized_tips) == len(fetched_tips):
             return store
     refs = " or ".join(f"{location.desired_ref} and {location.observed_ref}" for location in candidates)
     raise NylError(
@@ -151,76 +154,84 @@ def _same_repository(workspace: Workspace, configured: StateLocation, url: str) 
     return comparable_url(url) in spellings(configured.repository, own_place(workspace.repository))
 
 
-def _check_published(states: States, environment: str, source: StateStore) -> None:
+def _check_published(states: States, environment: str, old_store: StateStore) -> None:
     """Raise NYL-STATE-UNPUBLISHED if the move would leave local work behind.
 
     Local work is stored with the fetched refs: in a mirror, or in the project's repository for its own remote.
     """
-    own = states.store_at(environment, replace(source.refs.location, repository=None))
-    for store in (source, own):
+    in_project_repository = states.store_at(environment, replace(old_store.refs.location, repository=None))
+    for store in (old_store, in_project_repository):
         if isinstance(store.access.remote, Remote):
             check_published(store.access)
 
 
 class _StateMove:
-    def __init__(self, workspace: Workspace, operation: StateOperation, source: StateStore, target: StateStore) -> None:
+    def __init__(
+        self, workspace: Workspace, operation: StateOperation, old_store: StateStore, new_store: StateStore
+    ) -> None:
         self._workspace = workspace
         self._operation = operation
-        self._source = source
-        self._target = target
+        self._old_store = old_store
+        self._new_store = new_store
 
     def change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Copy the state, and return the marker for its old location."""
-        origin = _place(self._source)
-        place = _place(self._target)
-        event = {"event": "moved", "from": origin, "at": actor.at.iso(), "by": str(actor.identity)}
+        old_place = _place(self._old_store)
+        new_place = _place(self._new_store)
+        event = {"event": "moved", "from": old_place, "at": actor.at.iso(), "by": str(actor.identity)}
         record = snapshot.record
-        arrived = replace(record, location=location_record(self._target.access), events=(*record.events, event))
+        arrived = replace(record, location=location_record(self._new_store.access), events=(*record.events, event))
         trailers = trailers_of(self._workspace, self._operation, actor)
         trailers = with_trailers(trailers, snapshot.desired_commit, snapshot.observed_commit)
         headline = f"nyl: state move {snapshot.environment}"
-        summary = {"movedFrom": origin}
+        summary = {"movedFrom": old_place}
         message = format_transition(headline, summary, trailers)
         arrival = MoveCommit(arrived, message, Committer(actor.identity, actor.at))
-        commits = copy_state(self._source.access, self._target.access, snapshot, arrival)
-        return self._marker(snapshot, actor, place, commits)
+        commits = copy_state(self._old_store.access, self._new_store.access, snapshot, arrival)
+        return self._marker(snapshot, actor, new_place, commits)
 
     def rename(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Rewrite the documents in place if the location is unchanged; otherwise copy them and leave a marker."""
         _check_no_evidence(snapshot, snapshot.observed)
         old = snapshot.environment
         new = self._operation.environment
-        target = self._target.access
+        new_access = self._new_store.access
         renamed = Renaming(old, environments=dict.fromkeys(snapshot.desired, new)).snapshot(snapshot)
-        origin = _place(self._source)
-        record = snapshot.record
-        resolved = snapshot.environment_record
-        event = {"event": RENAMED, "environment": old, "from": origin, "at": actor.at.iso(), "by": str(actor.identity)}
+        old_place = _place(self._old_store)
+        state_record = snapshot.record
+        environment_record = snapshot.environment_record
+        event = {
+            "event": RENAMED,
+            "environment": old,
+            "from": old_place,
+            "at": actor.at.iso(),
+            "by": str(actor.identity),
+        }
         names = {"fromEnvironment": old, "toEnvironment": new}
+        events = (*state_record.events, event)
         change = StateChange(
             DraftTransition(
                 desired=renamed.desired,
                 observed=renamed.observed,
                 summary=names,
-                record=replace(
-                    record, environment=new, location=location_record(target), events=(*record.events, event)
-                ),
-                environment=replace(resolved, environment=new) if resolved else None,
+                record=replace(state_record, environment=new, location=location_record(new_access), events=events),
+                environment=replace(environment_record, environment=new) if environment_record else None,
                 observations=renamed.observations,
             ),
             details=names,
         )
-        if self._source.refs.location == target.refs.location:
+        if self._old_store.refs.location == new_access.refs.location:
             return change
         transition = transition_of(self._workspace, self._operation, change, actor)
-        commits = copy_renamed(self._source.access, target, snapshot, transition, Committer(actor.identity, actor.at))
-        marker = self._marker(snapshot, actor, {"environment": new, **_place(self._target)}, commits)
+        committer = Committer(actor.identity, actor.at)
+        commits = copy_renamed(self._old_store.access, new_access, snapshot, transition, committer)
+        marker = self._marker(snapshot, actor, {"environment": new, **_place(self._new_store)}, commits)
         return replace(marker, details={**names, **marker.details})
 
     def _marker(
         self, snapshot: StateSnapshot, actor: Actor, place: dict[str, str], commits: dict[str, str]
     ) -> StateChange:
-        refs = self._target.refs
+        refs = self._new_store.refs
         marker = {"to": place, "at": actor.at.iso(), "by": str(actor.identity)}
         return StateChange(
             DraftTransition(summary={"movedTo": place}, record=replace(snapshot.record, moved=marker)),
@@ -249,7 +260,7 @@ def _check_no_evidence(snapshot: StateSnapshot, units: Collection[str]) -> None:
             )
 
 
-def _find_previous(states: States, old: str, configured: StateLocation) -> StateStore:
+def _find_by_old_name(states: States, old: str, configured: StateLocation) -> StateStore:
     """Find a renamed environment's state on the configured refs, or on the default refs of its old name."""
     usual = StateLocation.usual(old)
     default_refs = replace(configured, desired_ref=usual.desired_ref, observed_ref=usual.observed_ref)
@@ -271,71 +282,69 @@ def _find_previous(states: States, old: str, configured: StateLocation) -> State
 class _UnitMove(Struct, frozen=True):
     workspace: Workspace
     operation: StateOperation
-    source: StateStore
-    target: StateStore
+    old_store: StateStore
+    new_store: StateStore
     units: tuple[str, ...]
-    old: RenderedEnvironment
+    old_environment: RenderedEnvironment
     """At the commit that must no longer select the units."""
-    new: RenderedEnvironment
+    new_environment: RenderedEnvironment
     require_hold: bool
 
-    def retain(self, source: StateSnapshot, _: Actor) -> StateChange:
+    def retain(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Turn the units into tombstones in the source state."""
-        self._check(source, self.target.read())
-        retained = {unit: _retained(source.desired[unit]) for unit in self.units}
-        return self._change(
-            "retained",
-            StateChange(DraftTransition(desired=changed_documents(source.desired, {**source.desired, **retained}))),
-        )
+        self._check(old_state, self.new_store.read())
+        retained = {unit: _retained(old_state.desired[unit]) for unit in self.units}
+        desired = changed_documents(old_state.desired, {**old_state.desired, **retained})
+        return self._with_summary("retained", StateChange(DraftTransition(desired=desired)))
 
-    def transfer(self, source: StateSnapshot, _: Actor) -> StateChange:
+    def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Copy the units to the target state, and return the change that removes them from the source."""
         environments = dict.fromkeys(self.units, self.operation.environment)
-        moved = Renaming(source.environment, environments=environments).snapshot(source)
-        operate_on(self.workspace, self.target, self.operation, partial(self._receive, source, moved))
-        dropped = dict.fromkeys(self.units)
-        desired = changed_documents(source.desired, {**moved.desired, **dropped})
-        observed = changed_documents(source.observed, {**moved.observed, **dropped})
-        transition = DraftTransition(desired=desired, observed=observed, environment=self._with_former_units(source))
-        return self._change("moved", StateChange(transition))
+        moved = Renaming(old_state.environment, environments=environments).snapshot(old_state)
+        operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, moved))
+        deletions = dict.fromkeys(self.units)
+        desired = changed_documents(old_state.desired, {**moved.desired, **deletions})
+        observed = changed_documents(old_state.observed, {**moved.observed, **deletions})
+        transition = DraftTransition(desired=desired, observed=observed, environment=self._with_former_units(old_state))
+        return self._with_summary("moved", StateChange(transition))
 
-    def _with_former_units(self, source: StateSnapshot) -> EnvironmentRecord | None:
+    def _with_former_units(self, old_state: StateSnapshot) -> EnvironmentRecord | None:
         """Return the old environment's record, in which older commits find the units' new place."""
-        record = source.environment_record
+        record = old_state.environment_record
         if record is None:
             return None
-        removed_at = self.old.source.commit
-        moved = (as_moved(source.desired[unit], removed_at, self.operation.environment) for unit in self.units)
-        return replace(record, former_units=(*without_recorded(record.former_units, source.desired), *moved))
+        removed_at = self.old_environment.source.commit
+        moved = (as_moved(old_state.desired[unit], removed_at, self.operation.environment) for unit in self.units)
+        return replace(record, former_units=(*without_recorded(record.former_units, old_state.desired), *moved))
 
-    def _receive(self, source: StateSnapshot, moved: StateSnapshot, target: StateSnapshot, _: Actor) -> StateChange:
-        self._check(source, target)
-        moved = with_replaced_attempts(moved, target, self.units)
+    def _receive(
+        self, old_state: StateSnapshot, moved: StateSnapshot, new_state: StateSnapshot, _: Actor
+    ) -> StateChange:
+        self._check(old_state, new_state)
+        moved = with_replaced_attempts(moved, new_state, self.units)
         desired = {}
         for unit in self.units:
             document = moved.desired[unit]
-            replaced = target.desired.get(unit)
+            replaced = new_state.desired.get(unit)
             if replaced and replaced.unit.uid == document.unit.uid:
                 continue
             desired[unit] = apply_hold(document, replaced.hold) if replaced and replaced.hold else document
-            if commit := snapshot_of(document.source_revision):
-                hand_over(commit, self.source.access.repository, self.target.access.repository)
-        ledger = ledger_of(self.source, source)
-        change = StateChange(
-            DraftTransition(
-                desired=desired,
-                observed={unit: moved.observed.get(unit) for unit in desired},
-                artifacts={unit: ledger.facts_of(unit).artifacts for unit in desired},
-                observations={
-                    unit: observations for unit, observations in moved.observations.items() if unit in desired
-                },
-                attestations={unit: results for unit, results in source.attestations.items() if unit in desired},
-            )
+            if worktree_commit := snapshot_of(document.source_revision):
+                hand_over(worktree_commit, self.old_store.access.repository, self.new_store.access.repository)
+        ledger = ledger_of(self.old_store, old_state)
+        observations = {unit: each for unit, each in moved.observations.items() if unit in desired}
+        attestations = {unit: each for unit, each in old_state.attestations.items() if unit in desired}
+        transition = DraftTransition(
+            desired=desired,
+            observed={unit: moved.observed.get(unit) for unit in desired},
+            artifacts={unit: ledger.facts_of(unit).artifacts for unit in desired},
+            observations=observations,
+            attestations=attestations,
         )
-        return self._change("moved", change)
+        return self._with_summary("moved", StateChange(transition))
 
-    def _change(self, result: str, change: StateChange) -> StateChange:
-        route = {"fromEnvironment": self.source.refs.environment, "toEnvironment": self.operation.environment}
+    def _with_summary(self, result: str, change: StateChange) -> StateChange:
+        route = {"fromEnvironment": self.old_store.refs.environment, "toEnvironment": self.operation.environment}
         return replace(
             change,
             transition=replace(
@@ -345,38 +354,44 @@ class _UnitMove(Struct, frozen=True):
             details={result: list(self.units), **route},
         )
 
-    def _check(self, source: StateSnapshot, target: StateSnapshot) -> None:
-        _check_no_evidence(source, self.units)
+    def _check(self, old_state: StateSnapshot, new_state: StateSnapshot) -> None:
+        _check_no_evidence(old_state, self.units)
         for unit in self.units:
-            if unit not in source.desired:
-                raise no_such_unit(source.environment, unit, source.desired)
-            if conflict := self._conflict(source.desired[unit], target):
+            if unit not in old_state.desired:
+                raise no_such_unit(old_state.environment, unit, old_state.desired)
+            if conflict := self._conflict(old_state.desired[unit], new_state):
                 problem, fix = conflict
-                message = f"Cannot move unit {unit} from {source.environment} to {target.environment}: {problem}."
-                raise NylError(Code.MOVE_INVALID, message, fix, environment=source.environment, unit=unit)
+                message = f"Cannot move unit {unit} from {old_state.environment} to {new_state.environment}: {problem}."
+                raise NylError(Code.MOVE_INVALID, message, fix, environment=old_state.environment, unit=unit)
 
-    def _conflict(self, document: DesiredUnit, target: StateSnapshot) -> tuple[str, str] | None:
+    def _conflict(self, document: DesiredUnit, new_state: StateSnapshot) -> tuple[str, str] | None:
         """Return the problem that prevents a move, and its fix."""
         unit = document.unit
         old = document.unit.environment
-        new = target.environment
+        new = new_state.environment
         select = f"change the labels or unitSelector so that {new} selects {unit.name} and {old} does not, and commit"
-        if path := self.new.environment.source.promotion_path:
+        if path := self.new_environment.environment.source.promotion_path:
             again = f", and repeat this move before you reconcile {new}"
             select = Sentence(
                 select, "; then reconcile without --allow-teardown, run ", command("promote", path=path), again
             )
-        wanted = self.new.rendering.units.get(unit.name)
-        recorded = target.desired.get(unit.name)
-        if unit.uid is None or is_permitted(document):
+        wanted = self.new_environment.rendering.units.get(unit.name)
+        recorded = new_state.desired.get(unit.name)
+        is_deployed = unit.uid is not None
+        is_being_torn_down = is_permitted(document)
+        if not is_deployed or is_being_torn_down:
             return "it is not deployed, or is being torn down", Sentence("check ", command("status", old))
-        if selected := self.old.rendering.units.get(unit.name):
+        if selected := self.old_environment.rendering.units.get(unit.name):
             return f"{old} still selects it ({selected.location})", select
         if wanted is None:
             return f"{new} does not select it", select
         if (wanted.api_version, wanted.kind) != (unit.api_version, unit.kind):
             return f"it has kind {wanted.kind} in {new} ({wanted.location})", f"keep kind {unit.kind} for the move"
-        if recorded and recorded.unit.uid != unit.uid and not is_replaceable(recorded, target.observed.get(unit.name)):
+        if (
+            recorded
+            and recorded.unit.uid != unit.uid
+            and not is_replaceable(recorded, new_state.observed.get(unit.name))
+        ):
             return (
                 f"a unit of that name has already run in {new}",
                 Sentence(
@@ -392,4 +407,5 @@ class _UnitMove(Struct, frozen=True):
 
 
 def _retained(document: DesiredUnit) -> DesiredUnit:
-    return apply_hold(mark_retained(document), document.hold) if document.hold else mark_retained(document)
+    tombstone = mark_retained(document)
+    return apply_hold(tombstone, document.hold) if document.hold else tombstone

@@ -35,10 +35,10 @@ if TYPE_CHECKING:
     from nyl.units.source_tree import SourceTree
 
 _SUFFIXES = (".yaml", ".yml", ".json")
-_FIELDS = (b"desiredRef", b"observedRef", b"coordinationRefPrefix")
+_REF_FIELDS = (b"desiredRef", b"observedRef", b"coordinationRefPrefix")
 _BRANCHES = "refs/heads/"
 _SYMBOLIC = "ref: "
-_ELSEWHERE = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
+_WRONG_REPOSITORY_ERRORS = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
 
 
 class DeclaringTree(Struct, frozen=True):
@@ -56,7 +56,7 @@ class DeclaredStates:
     """
 
     def __init__(self) -> None:
-        self._without_refs: set[str] = set()
+        self._contents_without_refs: set[str] = set()
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
         """Return the distinct state refs that the trees declare."""
@@ -72,10 +72,10 @@ class DeclaredStates:
 
     def _has_custom_refs(self, tree: ProjectTree) -> bool:
         files = tree.files(_SUFFIXES)
-        unseen = {path: identity for path, identity in files.items() if identity not in self._without_refs}
+        unseen = {path: identity for path, identity in files.items() if identity not in self._contents_without_refs}
         contents = tree.read_many(unseen) if unseen else {}
-        matches = {path for path, data in contents.items() if any(name in data for name in _FIELDS)}
-        self._without_refs.update(identity for path, identity in unseen.items() if path not in matches)
+        matches = {path for path, data in contents.items() if any(name in data for name in _REF_FIELDS)}
+        self._contents_without_refs.update(identity for path, identity in unseen.items() if path not in matches)
         return bool(matches)
 
 
@@ -135,7 +135,7 @@ def check_push_from(cwd: Path, environ: Mapping[str, str], clock: Clock, push: P
             return repository, check_push(repository, push)
         except NylError as error:
             first_error = first_error or error
-            if error.diagnostic.code not in _ELSEWHERE:
+            if error.diagnostic.code not in _WRONG_REPOSITORY_ERRORS:
                 break
     assert first_error is not None
     raise first_error
@@ -185,7 +185,7 @@ class PushedTrees:
         """Return whether the push changes the project at its ref, or includes a new commit that touches it."""
         before = self.objects.resolve(pushed.old) if pushed.old else None
         folder = project.project_folder
-        if before is not None and self._folder(before, folder) != self._folder(project.commit, folder):
+        if before is not None and self._tree_id(before, folder) != self._tree_id(project.commit, folder):
             return True
         key = (project.commit, before, folder)
         if key not in self._touched:
@@ -217,8 +217,10 @@ class PushedTrees:
         branch = text.removeprefix(_SYMBOLIC + _BRANCHES)
         return (branch,) if branch != text else ()
 
-    def _folder(self, commit: str, folder: str) -> str | None:
-        return self.objects.resolve(f"{commit}:{folder}", "") if folder else self.objects.resolve(commit, "^{tree}")
+    def _tree_id(self, commit: str, folder: str) -> str | None:
+        if folder:
+            return self.objects.resolve(f"{commit}:{folder}", peel="")
+        return self.objects.resolve(commit, peel="^{tree}")
 
     def _listing(self, commit: str) -> TreeListing:
         if commit not in self._listings:
@@ -231,10 +233,10 @@ class _PushCheck:
         self._root = repository.root
         self._push = push
         self._trees = PushedTrees(repository, push.remote)
-        self._kinds = DriverRegistry()
+        self._drivers = DriverRegistry()
         self._discoveries: dict[str, Discovery] = {}
         self._caches: dict[str, Cache] = {}
-        self._changes = Background(lambda: worktree_changes(repository) if repository.root else {})
+        self._uncommitted_changes = Background(lambda: worktree_changes(repository) if repository.root else {})
 
     def report(self) -> PushReport:
         found = self._find_projects()
@@ -242,7 +244,8 @@ class _PushCheck:
         checked = tuple(self._check_project(project) for project in changed)
         # A SOPS file may be outside its project's directory, so unchanged projects count too.
         exposed = dict.fromkeys(error for project in found for error in self._clear_text_errors(project.tree))
-        return PushReport(self._push, checked, len(found) - len(changed), (*self._refusals(), *exposed))
+        refusals = (*self._state_ref_errors(), *exposed)
+        return PushReport(self._push, checked, unchanged=len(found) - len(changed), refusals=refusals)
 
     def _find_projects(self) -> list[_PushedProject]:
         found: dict[tuple[str, str], _PushedProject] = {}
@@ -259,7 +262,7 @@ class _PushCheck:
 
         tree = found.tree
         folder = found.tree.project_folder
-        known = self._settings(folder)
+        local_config = self._working_tree_config(folder)
         try:
             config = _config_of(tree)
             project = self._discovery(folder).project(tree, config)
@@ -269,9 +272,9 @@ class _PushCheck:
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
             problems += claim_problems(claimants, project.environments)
         except NylError as error:
-            config = known or ProjectConfig()
+            config = local_config or ProjectConfig()
             problems = error.diagnostics
-        return CheckedProject(folder, tree.commit, tuple(found.refs), problems, known or config)
+        return CheckedProject(folder, tree.commit, tuple(found.refs), problems, local_config or config)
 
     def _clear_text_errors(self, tree: CommitTree) -> Iterable[Diagnostic]:
         folder = tree.project_folder
@@ -285,21 +288,21 @@ class _PushCheck:
         from nyl.engine.commands.push_secrets import clear_text_errors
 
         objects = self._trees.objects
-        published = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
-        return clear_text_errors(self._trees.repository, objects, project, self._files(tree), published)
+        remote_tips = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
+        return clear_text_errors(self._trees.repository, objects, project, self._files(tree), remote_tips)
 
     def _files(self, tree: CommitTree) -> "SourceTree":
         from nyl.units.source_tree import SourceTree
 
-        return SourceTree(tree.entries, self._trees.objects.read_many, self._caches[tree.project_folder], tree.commit)
+        return SourceTree(tree.entries, self._trees.objects.read_many, self._cache(tree.project_folder), tree.commit)
 
     def _driver_of(self, unit: RenderedUnit) -> "Driver":
-        return self._kinds.driver(unit.api_version, unit.kind)
+        return self._drivers.driver(unit.api_version, unit.kind)
 
-    def _refusals(self) -> tuple[Diagnostic, ...]:
+    def _state_ref_errors(self) -> tuple[Diagnostic, ...]:
         if self._push.allows_state:
             return ()
-        states = self._states
+        states = self._declared_state_refs
         refused = (
             mirror_push_error(self._push.refs),
             *(state_push_error(pushed, states) for pushed in self._push.refs),
@@ -307,24 +310,27 @@ class _PushCheck:
         return tuple(error.diagnostic for error in refused if error is not None)
 
     @cached_property
-    def _states(self) -> tuple[StateRefs, ...]:
-        declared = DeclaredStates()
-        commits = dict.fromkeys(commit for pushed in self._push.refs for commit in self._trees.remembered(pushed))
-        remembered = (tree for commit in commits for tree in self._trees.projects(commit))
-        found = declared.of([*self._declaring(self._worktrees()), *self._declaring(remembered)])
-        return tuple(refs for refs in found if may_store_state_at(refs, self._push.url))
+    def _declared_state_refs(self) -> tuple[StateRefs, ...]:
+        remote_commits: list[str] = []
+        for pushed in self._push.refs:
+            remote_commits += self._trees.remembered(pushed)
+        projects = list(self._declaring(self._working_tree_projects()))
+        for commit in dict.fromkeys(remote_commits):
+            projects += self._declaring(self._trees.projects(commit))
+        declared = DeclaredStates().of(projects)
+        return tuple(refs for refs in declared if may_store_state_at(refs, self._push.url))
 
     def _declaring(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
         for tree in trees:
-            config = self._settings(tree.project_folder) or ProjectConfig()
+            config = self._working_tree_config(tree.project_folder) or ProjectConfig()
             yield DeclaringTree(tree, config, self._discovery(tree.project_folder))
 
-    def _worktrees(self) -> Iterator[WorktreeTree]:
+    def _working_tree_projects(self) -> Iterator[WorktreeTree]:
         """Yield the working tree's projects, or none if Git cannot report its status."""
         root = self._root
         head = self._trees.head
         try:
-            changes = self._changes.result()
+            changes = self._uncommitted_changes.result()
         except NylError:
             return
         if root is None:
@@ -334,7 +340,7 @@ class _PushCheck:
             base = CommitTree(self._trees.objects, head.commit, folder, head.entries) if head else None
             yield WorktreeTree(root, base, changes, folder)
 
-    def _settings(self, folder: str) -> ProjectConfig | None:
+    def _working_tree_config(self, folder: str) -> ProjectConfig | None:
         """Return a project's settings from the working tree, or None if they are unreadable."""
         file = self._root / folder / FILE_NAME if self._root else None
         try:
@@ -344,11 +350,15 @@ class _PushCheck:
 
     def _discovery(self, folder: str) -> Discovery:
         if folder not in self._discoveries:
-            config = self._settings(folder)
+            self._discoveries[folder] = Discovery(self._drivers, self._cache(folder))
+        return self._discoveries[folder]
+
+    def _cache(self, folder: str) -> Cache:
+        if folder not in self._caches:
+            config = self._working_tree_config(folder)
             path = Path(self._root or "", folder, config.cache_dir, "cache.sqlite") if config else None
             self._caches[folder] = Cache(path)
-            self._discoveries[folder] = Discovery(self._kinds, self._caches[folder])
-        return self._discoveries[folder]
+        return self._caches[folder]
 
 
 def _config_of(tree: CommitTree) -> ProjectConfig:

@@ -99,21 +99,29 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
 
     Return None if the push creates the base, or is a tag that the environment deploys.
     """
-    revision = environment.source.revision
     default = _full_ref(default)
-    named = (revision, _TAGS + revision) if revision else environment.protected_refs or ()
-    patterns = [_full_ref(name) for name in named]
+    patterns = _deployed_ref_patterns(environment)
     deployed = [ref for ref in pushed if any(fnmatchcase(ref, pattern) for pattern in patterns)]
     if not all(ref.startswith(_BRANCHES) for ref in deployed):
         return None
-    refs = [ref for ref in (*patterns, *deployed) if ref.startswith(_BRANCHES) and set(ref).isdisjoint("*?[~^@:")]
-    refs.sort(key=lambda ref: (ref not in pushed, ref != default))
-    for ref in (*refs, default):
+    branches = [ref for ref in (*patterns, *deployed) if _is_plain_branch(ref)]
+    branches.sort(key=lambda ref: (ref in pushed, ref == default), reverse=True)
+    for ref in (*branches, default):
         if tip := remote.tips(ref).get(ref):
-            return _Base(ref.removeprefix(_BRANCHES), tip, ref in pushed)
+            return _Base(ref.removeprefix(_BRANCHES), tip, is_pushed=ref in pushed)
         if ref in pushed:
             break  # the push creates the base
     return None
+
+
+def _deployed_ref_patterns(environment: Environment) -> list[str]:
+    if revision := environment.source.revision:
+        return [_full_ref(revision), _TAGS + revision]
+    return [_full_ref(name) for name in environment.protected_refs or ()]
+
+
+def _is_plain_branch(ref: str) -> bool:
+    return ref.startswith(_BRANCHES) and set(ref).isdisjoint("*?[~^@:")
 
 
 def _full_ref(name: str) -> str:
@@ -125,32 +133,33 @@ def _plan_against(open_workspace: _Open, commit: str, base: _Base | None, select
     workspace = open_workspace()
     if base is None:
         return _plan_commit(workspace, commit, selection)
-    fork = fetch_merge_base(SourceRemote(workspace).refs, commit, base.tip)
-    if fork == base.tip:
-        return _plan_commit(workspace, commit, selection, None if base.is_pushed else fork)
+    merge_base = fetch_merge_base(SourceRemote(workspace).refs, commit, base.tip)
+    if merge_base == base.tip:
+        return _plan_commit(workspace, commit, selection, since=None if base.is_pushed else merge_base)
     if base.is_pushed:
         # Git accepts this push only with --force, which discards the base's commits instead of merging them.
         behind = _behind(f"The remote's {base.name} has commits that this push would discard.", base)
         return _plan_commit(workspace, commit, selection, warnings=[behind])
-    merge = merge_commits(workspace.repository, fork, base.tip, commit) if fork else None
+    merge = merge_commits(workspace.repository, merge_base, base.tip, commit) if merge_base else None
     if merge is None:
-        reason = "they conflict, or Git is older than 2.38" if fork else "they have no common history"
+        reason = "they conflict, or Git is older than 2.38" if merge_base else "they have no common history"
         behind = _behind(f"Planned commit {commit[:12]} without merging {base.name}: {reason}.", base)
-        return _plan_commit(workspace, commit, selection, fork, [behind])
+        return _plan_commit(workspace, commit, selection, since=merge_base, warnings=[behind])
     merged = _plan_merge(open_workspace(), merge, base, selection)
-    if _planned(merged) == set(selection.names):
+    if _planned_environments(merged) == set(selection.names):
         return merged
     # Removing a unit that the base has started to use makes the merge invalid, and is still a removal.
     behind = _behind(f"Planned commit {commit[:12]} without merging {base.name}: the merge has errors.", base)
     errors = [each for each in merged.report.all_diagnostics if each.severity is Severity.ERROR]
-    unmerged = _plan_commit(workspace, commit, selection, fork, [*errors, behind])
-    return unmerged if _planned(unmerged) - _planned(merged) else merged
+    unmerged = _plan_commit(workspace, commit, selection, since=merge_base, warnings=[*errors, behind])
+    planned_only_without_merge = _planned_environments(unmerged) - _planned_environments(merged)
+    return unmerged if planned_only_without_merge else merged
 
 
 def _plan_merge(workspace: Workspace, merge: str, base: _Base, selection: Selection) -> PushPlan:
     try:
         workspace.use_merge(merge)
-        return replace(_plan_commit(workspace, merge, selection, base.tip), merge=merge, base=base.name)
+        return replace(_plan_commit(workspace, merge, selection, since=base.tip), merge=merge, base=base.name)
     except NylError as error:
         return _failed(error.diagnostics)
 
@@ -159,13 +168,14 @@ def _plan_commit(
     workspace: Workspace,
     commit: str,
     selection: Selection,
-    before: str | None = None,
+    *,
+    since: str | None = None,
     warnings: Sequence[Diagnostic] = (),
 ) -> PushPlan:
-    """Plan a commit. With `before`, plan it as a squash onto that commit, and keep only the removals since then."""
-    report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=Proposal(commit, base=before))))
+    """Plan a commit. With `since`, plan it as a squash onto that commit, and keep only the removals since then."""
+    report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=Proposal(commit, base=since))))
     sections = tuple(
-        _with_own_removals(workspace, section, before) if before and section.source == commit else section
+        _with_own_removals(workspace, section, since) if since and section.source == commit else section
         for section in report.environments
     )
     removed = tuple(
@@ -178,31 +188,31 @@ def _plan_commit(
     return PushPlan(replace(report, environments=sections, diagnostics=(*report.diagnostics, *warnings)), removed)
 
 
-def _with_own_removals(workspace: Workspace, section: EnvironmentReport, before: str) -> EnvironmentReport:
-    """Omit the leaving units that the environment did not own at `before`. Keep all if that commit is invalid."""
+def _with_own_removals(workspace: Workspace, section: EnvironmentReport, since: str) -> EnvironmentReport:
+    """Omit the leaving units that the environment did not own at `since`. Keep all if that commit is invalid."""
     if not section.leaving:
         return section
     try:
-        project = workspace.project_at(before)
+        project = workspace.project_at(since)
         environment = project.environments.get(section.environment)
         if environment is None:
             return section
-        others = {entry.unit for entry in section.leaving} - project.render(environment).units.keys()
+        already_left = {entry.unit for entry in section.leaving} - project.render(environment).units.keys()
     except NylError:
         return section
-    leaving = tuple(entry for entry in section.leaving if entry.unit not in others)
-    kept = (
-        each for each in section.diagnostics if each.unit not in others and each.code is not Code.PLAN_UNITS_LEAVING
-    )
-    return replace(
-        section,
-        units=tuple(row for row in section.units if row.unit not in others),
-        leaving=leaving,
-        diagnostics=(*kept, *([leaving_warning(section.environment, leaving)] if leaving else [])),
-    )
+    leaving = tuple(entry for entry in section.leaving if entry.unit not in already_left)
+    diagnostics = [
+        each
+        for each in section.diagnostics
+        if each.unit not in already_left and each.code is not Code.PLAN_UNITS_LEAVING
+    ]
+    if leaving:
+        diagnostics.append(leaving_warning(section.environment, leaving))
+    units = tuple(row for row in section.units if row.unit not in already_left)
+    return replace(section, units=units, leaving=leaving, diagnostics=tuple(diagnostics))
 
 
-def _planned(planned: PushPlan) -> set[str]:
+def _planned_environments(planned: PushPlan) -> set[str]:
     """Return the environments that have a plan."""
     return {section.environment for section in planned.report.environments if section.source}
 

@@ -37,7 +37,9 @@ from nyl.engine.run.unit_options import unit_option_errors
 from nyl.git.config import Identity
 from nyl.state.leasing.grants import Handover, LeasePush
 
-_PROVIDED = frozenset({Result.CURRENT, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, Result.HELD, Result.DRIFTED})
+_NON_BLOCKING = frozenset(
+    {Result.CURRENT, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, Result.HELD, Result.DRIFTED}
+)
 """The results that do not block the consumers of a unit in later environments."""
 
 
@@ -78,8 +80,8 @@ def _environment_options(
         shown = read_shown_files(request.shown)
         plans = {name: replace(plan, is_unattended=name in shown.unattended) for name, plan in plans.items()}
     choice = request.approval
-    copied = workspace.environ.get(COPIED_DIGESTS, "")
-    approvals = approvals_by_environment(choice.units, order, everything=choice.everything, copied=copied)
+    copied_by_ci = workspace.environ.get(COPIED_DIGESTS, "")
+    approvals = approvals_by_environment(choice.units, order, everything=choice.everything, copied=copied_by_ci)
     for name in order:
         check_named(name, approvals[name], named.get(name))
     approvers = find_approvers(workspace, identity, choice, approvals, lookup)
@@ -136,13 +138,13 @@ class _Reconciler:
         if len(order) == 1:
             return (self.run(order[0], request),)
         sections = {}
-        first = first_pass(request)
+        first_request = first_pass(request)
         try:
             for name, following in zip_longest(order, order[1:]):
                 self._handover.prepare_next = None
                 if following:
-                    self._handover.prepare_next = partial(self._next_lease, name, following, first)
-                sections[name] = self.run(name, first)
+                    self._handover.prepare_next = partial(self._next_lease, name, following, first_request)
+                sections[name] = self.run(name, first_request)
         finally:
             # A lease that was taken for a run that never started would block others until it expires.
             self._handover.withdraw()
@@ -151,8 +153,9 @@ class _Reconciler:
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
+        is_teardown_pass = name in self._completed
         try:
-            if name in self._completed:
+            if is_teardown_pass:
                 # A pass that only finishes teardowns must not switch to a version whose units have not run.
                 run, report = self._attempt(name, request)
             else:
@@ -184,7 +187,7 @@ class _Reconciler:
             return run, run.report()
         if run.idle_report is not None:
             return run, run.idle_report
-        return run, run.report(self._companions(name))
+        return run, run.report(self._states_to_fetch_along(name))
 
     def _prepare(self, name: str, request: ReconcileRequest) -> reconcile_run.ReconcileRun:
         prepared = self._invocation.prepare(name)
@@ -213,13 +216,13 @@ class _Reconciler:
         """Block the consumers of the units that a run left without a usable receipt."""
         reasons: dict[str, str] = {}
         for row in run.verdicts:
-            if row.verdict in _PROVIDED or row.unit in run.readable:
+            if row.verdict in _NON_BLOCKING or row.unit in run.readable:
                 continue
             separator = ": " if row.detail else ""
             reasons[row.unit] = Sentence(f"{name}/{row.unit} is {row.verdict}", separator, row.detail)
         self._preceding[name] = UpstreamOutcome(reasons)
 
-    def _companions(self, name: str) -> frozenset[str]:
+    def _states_to_fetch_along(self, name: str) -> frozenset[str]:
         """Return the later environments and their producers, whose states show which of them have work."""
         order = self._invocation.order
         position = order.index(name)
