@@ -6,6 +6,8 @@ plan provides the output. The other consumers of `db` are not.
 
 A unit that only reads another's remote state does not count as a consumer. Its plan reads the stored state, so it
 neither needs the other plan nor can show its effect.
+
+`unaffected_units` compares the two commits, and `without_units` then removes its result from an environment.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Set
@@ -34,7 +36,11 @@ _Producers = Mapping[UnitAddress, Set[UnitAddress]]
 
 
 def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress]:
-    """Return the units that a pull request onto commit `base` need not plan. In case of doubt, a unit is planned."""
+    """Return the units that a pull request onto commit `base` need not plan. In case of doubt, a unit is planned.
+
+    The units of an environment that has a state are always planned, with their producers. Their consumers are not,
+    unless the pull request affects them.
+    """
     if changes_setup(invocation.workspace, base):
         return frozenset()
     producers: dict[UnitAddress, Set[UnitAddress]] = {}
@@ -54,7 +60,7 @@ def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress
 
 
 def required_producers(prepared: PreparedEnvironment) -> _Producers:
-    """Return the producers of an environment's units. Every address has an environment."""
+    """Return the producers of an environment's units. Addresses name the environment, even if it is the unit's own."""
     name = prepared.name
     producers = {}
     for unit in prepared.order:
@@ -100,7 +106,14 @@ def changes_setup(workspace: Workspace, base: str) -> bool:
 
 
 def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUnit:
+    """Remove the `omitted` units of its own environment from each of a unit's lists of producers.
+
+    `followed` has those whose resources it reads, and `inferred` those for which that is the only link. `needs` names
+    all producers in its environment. `required` is computed from these lists.
+    """
+
     def kept(addresses: Iterable[UnitAddress]) -> tuple[UnitAddress, ...]:
+        # An address without an environment refers to the unit's own.
         return tuple(each for each in addresses if each.environment is not None or each.unit not in omitted)
 
     old = unit.rendered
@@ -109,6 +122,7 @@ def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUn
 
 
 def _may_have_state(invocation: Invocation, prepared: PreparedEnvironment) -> bool:
+    """Return False only if an environment's state was never initialized. An unreadable state may exist."""
     try:
         invocation.states.store(prepared.environment).read(cached=True)
     except NylError as error:
@@ -150,17 +164,24 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
 
 
 def _environment_at_base(invocation: Invocation, new: PreparedEnvironment, base: str) -> PreparedEnvironment | None:
-    """Return an environment as the base deploys it, or None if it is new or differs for all units. Raises NylError."""
+    """Return an environment as the base deploys it, which is `new` itself if the merge does not change its commit.
+
+    Returns None if the pull request adds the environment, or edits a setting that affects all its units. Raises
+    NylError.
+    """
     workspace = invocation.workspace
     before = workspace.project_at(base).environments.get(new.name)
     after = workspace.worktree.environments[new.name]
     if before is None:
         return None
-    # The labels select policies, and `admission` limits the credentials.
+    # `source` selects the commit, `state` locates the receipts, the labels select policies, and `admission` limits the
+    # credentials.
     if any(getattr(before, field) != getattr(after, field) for field in ("source", "state", "labels", "admission")):
         return None
+    # `is_proposal` is set if the environment is planned at the pull request's commit. Otherwise, it does not follow the
+    # base branch, as when it is pinned, so both sides deploy the same commit.
     if not new.source.is_proposal:
-        return new  # the environment does not follow the base branch, so both deploy this commit
+        return new
     return prepare_at_commit(workspace, invocation.sources, new.name, base)
 
 
@@ -181,12 +202,13 @@ def _units_with_changed_policies(invocation: Invocation, prepared: PreparedEnvir
 def _fingerprint_may_differ(
     invocation: Invocation, old: PreparedEnvironment, new: PreparedEnvironment, name: str
 ) -> bool:
-    """Compare a unit's fingerprint or rendered manifests, which can depend on any file."""
+    """Compare the output of a unit's `fingerprint` command, or its rendered manifests. Both can depend on any file."""
+    # `old is new` if both sides deploy the same commit.
     if old is new or not new.has_fingerprint(name):
         return False
     unit = new.units[name]
     if unit.references or unit.promotions:
-        return True  # it can be evaluated only after its producers' plans
+        return True  # It needs the values of its producers or of a promotion, which are not known here.
     try:
         return fingerprint_of(invocation, old, name, values={}) != fingerprint_of(invocation, new, name, values={})
     except NylError:

@@ -1,7 +1,12 @@
 """Read the two sides of a pull request, for the modules that compare it with its base branch.
 
-A unit can differ in three ways: in its declaration and files (`unit_inputs`), in its secrets
-(`units_with_changed_secrets`), or in its fingerprint (`fingerprint_of`).
+`prepare_at_commit` reads an environment on one side. A unit can then differ in three ways:
+
+* In its declaration or files. To find out whether an edit causes a unit's work, compare `unit_inputs`. To find the
+  units worth planning, call `changed_declarations`, which counts every edit. A new `timeout` changes only the latter.
+* In its secrets: `units_with_changed_secrets`.
+* In its *fingerprint*, which is a hash of what its `fingerprint` command prints, or of its rendered manifests. That can
+  depend on any file: `fingerprint_of`.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -24,7 +29,11 @@ PrepareAt = Callable[[str, str], PreparedEnvironment]
 """Returns an environment, given its name and a commit. Raises NylError."""
 
 _DECIDING_FIELDS = ("dependsOn", "approval", "routineReplacements")
-"""These are not in the execution key, but can start waiting work. An edit of `timeout`, say, must not approve it."""
+"""The fields outside the execution key whose edit can start work that has been waiting, such as for an approval.
+
+The others, such as `timeout`, are omitted. A merge approves the destructions of a unit whose `unit_inputs` it changes,
+and a new timeout must not approve a waiting replacement.
+"""
 
 
 def proposed_commit(workspace: Workspace) -> str | None:
@@ -33,7 +42,10 @@ def proposed_commit(workspace: Workspace) -> str | None:
 
 
 def prepare_at_commit(workspace: Workspace, sources: SourceProjects, name: str, commit: str) -> PreparedEnvironment:
-    """Prepare an environment at a pull request's commit or its base, which need not be protected. Raises NylError."""
+    """Render and validate an environment at a pull request's commit or its base. Raises NylError.
+
+    Unlike a run, this accepts a commit that is not on a protected branch. `is_proposal` marks it as only planned.
+    """
     project = workspace.project_at(commit)
 
     def units_of(other: str) -> Mapping[str, RenderedUnit] | None:
@@ -41,6 +53,7 @@ def prepare_at_commit(workspace: Workspace, sources: SourceProjects, name: str, 
             return None
         return project.render(project.environments[other]).units
 
+    # As in a run, the working tree supplies the settings for source, state and admission, and the commit all else.
     declared = workspace.worktree.environments[name]
     rendered = render_environment(workspace, declared, Source(commit, is_proposal=True), sources)
     return prepare_environment(workspace, rendered, units_of)
@@ -59,12 +72,12 @@ def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection
     with suppress(NylError):
         base = remote.tips(ref).get(ref)
         if not base or not remote.has_commit(base):
-            return new.order
+            return new.order  # All units, because there is no base to compare with.
         if new.name not in workspace.project_at(base).environments:
-            return new.order
+            return new.order  # The pull request adds the environment.
         old = prepare_at_commit(workspace, invocation.sources, new.name, base)
         return changed_declarations(old, new)
-    return new.order
+    return new.order  # The base is invalid or cannot be read.
 
 
 def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> set[str]:
@@ -73,7 +86,7 @@ def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> 
 
 
 def unit_inputs(prepared: PreparedEnvironment, name: str) -> object:
-    """Return a value that identifies a unit's declaration and files, or None for an undeclared unit."""
+    """Return the inputs that can give a unit work, only to be compared with `==`. An undeclared unit has None."""
     unit = prepared.units.get(name)
     if unit is None:
         return None
@@ -99,7 +112,11 @@ def changed_secrets(workspace: Workspace, environment: str, base: str) -> set[st
 def fingerprint_of(
     invocation: Invocation, prepared: PreparedEnvironment, name: str, values: Mapping[str, Any]
 ) -> object:
-    """Identify a unit's fingerprint or rendered manifests, given its references' values. Raises NylError."""
+    """Evaluate a unit's fingerprint in a temporary checkout, and return it with the resolved spec, to be compared.
+
+    `values` has the values of the unit's references and promotions, by JSON pointer. No recorded promotion is read.
+    Raises NylError.
+    """
     with invocation.open_slots() as slots:
         evaluator = own_inputs(invocation, prepared, slots, Promotions())
         spec, inputs = evaluator.evaluate(prepared.units[name], values)
@@ -107,7 +124,7 @@ def fingerprint_of(
 
 
 def _whole_declaration(prepared: PreparedEnvironment, name: str) -> object:
-    """Include the fields outside the execution key, because `lockfile` or a label, say, can make a plan fail."""
+    """Return `unit_inputs` with the whole spec and the labels, because `lockfile` or a label can make a plan fail."""
     unit = prepared.units.get(name)
     if unit is None:
         return None

@@ -1,7 +1,8 @@
 """Find the warnings in a pull request's plan that its base branch has too.
 
 For example, an unused PromotionPath causes a warning in every plan until it is fixed. Only the pull request that adds
-it should get a comment for that.
+it should get a comment for that. `with_base_warnings` therefore repeats each warning's check at the base commit, and
+sets `on_base` if the result is the same.
 """
 
 from collections.abc import Iterable
@@ -25,14 +26,17 @@ from nyl.engine.run.standing_warnings import standing_warnings
 
 
 def with_base_warnings(invocation: Invocation, report: Report, base: str, prepare: PrepareAt) -> Report:
-    """Set `on_base` for each warning whose cause is the same at commit `base`."""
+    """Set `on_base` for each warning whose cause is the same at commit `base`.
+
+    `prepare(environment, commit)` renders and validates an environment at a commit, or raises NylError.
+    """
     warnings = _BaseWarnings(invocation, report, base, prepare)
     sections = [replace(each, diagnostics=warnings.marked(each.diagnostics)) for each in report.environments]
     return replace(report, environments=tuple(sections), diagnostics=warnings.marked(report.diagnostics))
 
 
 class _BaseWarnings:
-    """Renders and surveys an environment at the base only when a warning needs it, and only once."""
+    """Reads an environment at the base only when a warning needs it. Each `_find_x` is cached as `_x`."""
 
     def __init__(self, invocation: Invocation, report: Report, base: str, prepare: PrepareAt) -> None:
         self._invocation = invocation
@@ -68,7 +72,7 @@ class _BaseWarnings:
             case Code.SECRET_ROTATED:
                 return not changed_secrets(workspace, name, base)
             case Code.SECRET_MISSING | Code.SECRET_UNENCRYPTED:
-                # The file comes from the base branch, even if the units come from a promoted commit.
+                # The SOPS file comes from the base branch, even if the units come from a promoted commit.
                 prepared = self._environment_at_base(name)
                 return prepared is not None and warning in prepared_sops_warnings(workspace, prepared, base)
             case Code.PROMOTION_UNUSED:
@@ -77,23 +81,26 @@ class _BaseWarnings:
                 before = workspace.project_at(base).environments.get(name)
                 return before is not None and before.values == workspace.worktree.environments[name].values
             case Code.STATE_MISSING:
-                return False  # it does not follow from a commit, so the base need not be rendered
+                return False  # It does not follow from a commit, so it is not compared and the base is not rendered.
             case Code.SOURCE_OVERRIDE_ENDED:
-                return False  # the base lacks the hotfix too, but this merge starts the run that removes it
+                # The next run undoes a hotfix that was deployed with --source. The base lacks that hotfix too, but
+                # this merge starts the run.
+                return False
             case Code.ENVIRONMENT_UNKNOWN:
                 return name not in workspace.project_at(base).environments
         prepared = self._environment_at_base(name)
         if prepared is None:
             return False
-        # The notices need no state, so they come first.
+        # Look for any other warning among all those of the base. `notices`, such as one about an untracked input file,
+        # need no state, so they come first.
         return _is_among(warning, prepared.notices) or _is_among(warning, self._state_warnings(name))
 
     def _find_environment_at_base(self, environment: str) -> PreparedEnvironment | None:
-        """Return an environment as the base branch deploys it."""
+        """Return an environment as the base branch deploys it, or None if it is missing, invalid or was not planned."""
         section = self._sections.get(environment)
         if section is None or section.source is None:
             return None
-        # An environment that is pinned or promoted deploys the same commit before and after the merge.
+        # An environment that does not follow the branch is pinned or promoted. The merge does not change its commit.
         follows_branch = section.source == self._pull_request_commit
         commit = self._base if follows_branch else section.source
         with suppress(NylError):
@@ -102,7 +109,10 @@ class _BaseWarnings:
         return None
 
     def _find_state_warnings(self, environment: str) -> tuple[Diagnostic, ...]:
-        """Return the warnings that follow from the base branch and the state. This runs no fingerprint."""
+        """Return the warnings from comparing the base's units with the state, such as about a pending attestation.
+
+        This runs no unit's `fingerprint` command.
+        """
         prepared = self._environment_at_base(environment)
         section = self._sections[environment]
         if prepared is None or section.is_new:
@@ -114,13 +124,16 @@ class _BaseWarnings:
                 *standing_warnings(prepared, survey.resolutions, survey.ledger, section.units),
                 *prepared.upgrade_warnings(prepared.units, snapshot),
                 *survey.warnings,
-                *survey.errors(only=None),
+                *survey.errors(only=None),  # These include the warnings about scripts that a rollback skips.
             )
         return ()
 
 
 def _is_among(warning: Diagnostic, others: Iterable[Diagnostic]) -> bool:
-    """Ignore the line, which an unrelated edit can move, and the fix, which repeats the command's options."""
+    """Return whether one of `others` has the same code, unit and message.
+
+    This ignores the line, which an unrelated edit can move, and the fix, which repeats the command's options.
+    """
     return any((each.code, each.unit, each.message) == (warning.code, warning.unit, warning.message) for each in others)
 
 

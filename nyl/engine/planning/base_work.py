@@ -2,6 +2,14 @@
 
 Suppose that an earlier merge left the replacement of a disk waiting for approval. The plan of a README fix shows that
 replacement too, but merging the fix must not approve it. Its unit is therefore marked `on_base`.
+
+`with_base_work` takes a plan's report, which has a *section* per environment and a *row* per unit. To find the origin
+of a unit's work, `_Comparison` first looks at the Environment:
+
+* If the pull request adds it or relocates its state, all work is the pull request's.
+* If both sides deploy the same pinned commit with the same secrets, all work is the base's.
+* If the base deploys a promoted commit, and the pull request edits the Environment's `source`, the origin is unknown.
+* Otherwise, `_find_origin` compares each unit with its declaration in the commit that the base branch deploys.
 """
 
 from collections.abc import Iterator, Mapping
@@ -38,6 +46,7 @@ class _Origin(Enum):
     PULL_REQUEST = auto()
     BASE = auto()
     UNKNOWN = auto()
+    """The unit cannot be compared. As with BASE, the merge does not approve its destructions."""
 
 
 class _Sides(NamedTuple):
@@ -65,11 +74,15 @@ def _with_origins(invocation: Invocation, report: Report, base: str, prepare: Pr
 
 
 def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: str) -> EnvironmentReport:
-    """Set `spec_changes` for an edit that the units' actions do not show, such as a new deletion policy."""
+    """Set `spec_changes` for an edit that runs no unit, such as a new deletion policy, so that it gets a comment.
+
+    This concerns only an environment that is planned at the pull request's commit, and has no work from it.
+    """
     proposal = proposed_commit(workspace)
     if proposal is None or section.source != proposal:
         return section
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
+    # A reconcile records an edited spec even if no unit runs. Without a state, only the specs can show an edit.
     may_change_state = section.state_changes or section.is_new
     if has_own_work or not may_change_state:
         return section
@@ -99,6 +112,7 @@ class _Comparison:
         self._workspace = invocation.workspace
         self._base = base
         self._prepare = prepare
+        # The commit is None if the environment failed to plan. It then has no units to compare.
         self._planned_commits = {section.environment: section.source for section in report.environments}
         self._stateless = {section.environment for section in report.environments if section.is_new}
         deployed_by_merge = [section for section in report.environments if not section.awaits_promotion]
@@ -108,7 +122,7 @@ class _Comparison:
             for row in section.units
             if _has_work(row)
         }
-        # The plan lists producers first, so a consumer finds their results here.
+        # Each `_find_x` is called through its cache, `_x`.
         self._origin = cache(self._find_origin)
         self._common_origin = cache(self._find_common_origin)
         self._sides = cache(self._find_sides)
@@ -116,7 +130,7 @@ class _Comparison:
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
         """Set `on_base` and `is_uncompared` for an environment's units, and its `base_source`."""
-        # No merge starts the work in a promoted environment, so none of it is pending on the base branch.
+        # Only a promotion starts the work in a promoted environment, so none of it is pending on the base branch.
         if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
         name = section.environment
@@ -157,7 +171,7 @@ class _Comparison:
         try:
             origin = self._compare_environment(environment)
             if origin is None:
-                self._sides(environment)  # Units can be compared only if both versions are valid.
+                self._sides(environment)  # Units can be compared only if both sides are valid.
         except NylError as error:
             adds_project = error.diagnostic.code is Code.PROJECT_MISSING
             return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
@@ -172,7 +186,8 @@ class _Comparison:
         before = workspace.project_at(self._base).environments.get(environment)
         after = workspace.worktree.environments[environment]
         if before is None or before.state != after.state:
-            return _Origin.PULL_REQUEST
+            return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
+        # `source` is the setting that selects the commit to deploy: a branch, a pin or a promotion.
         if before.source == after.source:
             follows_branch = commit == proposed_commit(workspace)
             if not follows_branch and not self._rotated(environment):
@@ -180,7 +195,7 @@ class _Comparison:
         elif before.source.promotion_path:
             trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
             return _Origin.UNKNOWN
-        return None
+        return None  # It follows the branch, has a new `source`, or is pinned and has new secrets.
 
     def _find_sides(self, environment: str) -> _Sides:
         commit = str(self._planned_commits[environment])
@@ -192,9 +207,10 @@ class _Comparison:
         workspace = self._workspace
         before = workspace.project_at(self._base).environments[environment].source
         if before != workspace.worktree.environments[environment].source:
+            # The pull request edits `source`, so resolve the setting that the base has.
             return SourceRemote(workspace).revision(before.commit or before.revision or self._base)
         if planned == proposed_commit(workspace):
-            return self._base
+            return self._base  # The environment follows the branch.
         return planned  # The environment is pinned, and only its secrets differ.
 
     def _find_rotated(self, environment: str) -> set[str]:
@@ -208,21 +224,23 @@ class _Comparison:
         if not rows:
             return set()
         if not workspace.config_at(self._base).secrets.redeploy:
-            return {row.unit for row in rows}
+            return {row.unit for row in rows}  # The pull request enables the setting for which they run.
         changed = changed_secrets(workspace, environment, self._base)
         return {row.unit for row in rows if changed.intersection(row.rotated_secrets)}
 
     def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
         """Yield the producers whose work contributes to a unit's plan."""
         unit = prepared.units[row.unit]
+        # A provisional plan may have shown that the unit has the same work without some of its producers.
         unrelated = row.forecast.independent_of if row.forecast else frozenset()
+        # `needs` has the producers in the unit's environment, and `foreign` those in others.
         for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
             address = UnitAddress(producer.unit, producer.environment or prepared.name)
             if address in self._rows_with_work and address not in unrelated:
                 yield address
 
     def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:
-        """Compare a unit's fingerprint or rendered manifests, which can depend on any file."""
+        """Compare the output of a unit's `fingerprint` command, or its manifests. Both can depend on any file."""
         unit = new.units[row.unit]
         if not new.has_fingerprint(row.unit):
             return _Origin.BASE

@@ -2,7 +2,9 @@
 
 If `app` uses an output that the same pull request adds to `network`, its provisional plan fails, which is harmless.
 A typo in `app` would fail the deployment, though. Validating the module without its inputs distinguishes the two.
-`engine/rules/own_errors.py` decides which units need that.
+`engine/rules/own_errors.py` decides which units need that. An error that no producer could fix is the unit's *own*.
+
+A plan that needs Terragrunt's `mock_outputs` is not usable either, if no producer will add the missing output.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -34,15 +36,20 @@ _NEEDS_MOCKS = Failed(
 
 
 class ModuleChecks:
-    """Checks the units of one environment."""
+    """Checks the units of one environment.
+
+    Call `note_mocks` for each driver plan. Then pass the result of `without_usable_plan` to `own_errors`.
+    """
 
     def __init__(self, survey: Survey, inputs_may_change: Callable[[CheckedUnit], bool]) -> None:
+        """`inputs_may_change` returns whether a producer or a promotion may change a unit's plan before it runs."""
         self._survey = survey
         self._inputs_may_change = inputs_may_change
         self._mocked: set[str] = set()
 
     def note_mocks(self, unit: CheckedUnit, planned: Planned) -> None:
         """Remember if a plan needs Terragrunt's mocks, although no producer will add the missing output."""
+        # `assumed` lists the inputs for which the tool used placeholders. Terragrunt units count as Terraform.
         uses_mocks = is_terraform(unit.rendered) and bool(planned.assumed)
         # Until nyl deploys the environment, the team's own Terragrunt may apply a mock on purpose.
         is_deployed = bool(self._survey.snapshot.observed)
@@ -55,6 +62,7 @@ class ModuleChecks:
         """Return the units without a usable plan, each with its failure, or None if no plan was attempted."""
         unplanned: dict[str, Failed | None] = {}
         for row in rows:
+            # `may_run` marks a unit that waits only for producers which the same reconcile runs.
             lacks_provisional_plan = row.may_run and row.plan_error is not None
             if row.unit in self._mocked:
                 unplanned[row.unit] = _NEEDS_MOCKS
@@ -63,12 +71,13 @@ class ModuleChecks:
         return unplanned
 
     def own_errors(self, executor: "UnitExecutor", unplanned: Mapping[str, Failed | None]) -> Job[dict[str, Failed]]:
-        """Return the errors that no producer could fix. Outside a pull request, there are none."""
+        """Return the errors that no producer could fix, by unit. This validates modules in parallel where necessary."""
         if not unplanned:
             return {}
         from nyl.engine.planning.base_branch import edited_units
 
         prepared = self._survey.prepared
+        # Only an edited unit can fail the check. Outside a pull request, no unit counts as edited.
         edited = edited_units(executor.invocation, prepared)
         errors = {}
         to_validate = []
@@ -87,7 +96,10 @@ class ModuleChecks:
         return errors | {name: error for name, error in results.items() if error is not None}
 
     def _is_blocked_module(self, row: UnitReport) -> bool:
-        """Return whether a pull request's Terraform unit gets no forecast, as when it awaits a promotion."""
+        """Return whether a pull request's Terraform unit is held, or blocked by more than its producers' runs.
+
+        Such a unit gets no provisional plan. It may await a promotion, for example.
+        """
         prepared = self._survey.prepared
         if not prepared.source.is_proposal or row.unit not in prepared.units:
             return False
@@ -96,7 +108,7 @@ class ModuleChecks:
 
 
 def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str) -> Failed | None:
-    """Validate a unit's files in a slot, without its producers' results. Returns None if that finds no error."""
+    """Validate a unit's files without its producers' results. Returns None if they are valid or cannot be checked."""
     from nyl.units.execution import find_source_error, validates_source
 
     unit = prepared.units[name]
@@ -115,17 +127,24 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
         nonlocal error
         error = find_source_error(unit.driver, unit.resolved(prepared.name, spec), context)
 
-    # A failure to start, such as a missing secret, is not an error in the files. The warnings would repeat the plan's.
+    # Discard the warnings, which would repeat the plan's.
     quiet = replace(executor, warnings=[])
+    # Ignore the result of `work`. A failure to start, such as a missing secret, is not an error in the files.
     quiet.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), find_error, spec=spec)
     return error
 
 
 def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
-    """Omit each variable that contains a reference. The rest of its value could have the wrong type."""
+    """Return a unit's spec without the variables that contain a value from a producer or a promotion.
+
+    For a reference at the JSON pointer `/variables/db/host`, this omits all of `/variables/db`. Omitting only `host`
+    could leave `db` with the wrong type.
+    """
     spec = unit.rendered.spec
     unresolved = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
+    # In the example, this includes `/variables`, `/variables/db` and `/variables/db/host`.
     incomplete = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
+    # These are the fields that accept references, such as `/variables` and `/env/values`.
     for field in incomplete.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
         is_one_reference = field in unresolved
         entries = {} if is_one_reference else pointers.get(spec, field)

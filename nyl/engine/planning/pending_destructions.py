@@ -1,10 +1,12 @@
 """Find the destructions in a pull request's changed units that its base branch plans too.
 
-Suppose that an earlier merge left the replacement of a disk waiting, and a pull request adds a tag in the same unit.
-The unit's work is then the pull request's own, but the merge must not approve the replacement, which stays `pending`.
+Merging a pull request approves the destructions that it causes, and any other destruction waits for approval. Suppose
+that an earlier merge left the replacement of a disk waiting, and a pull request adds a tag in the same unit. The unit's
+work is then the pull request's own, but the merge must not approve the replacement, which stays `pending`.
 
-Only a unit that would lose data is planned at the base, and its tool runs only if the unit has work there. If that
-plan fails, all destructions count as the pull request's own, because it may be the fix.
+`with_pending_destructions` therefore plans each unit that would lose data again, at the base. This runs no tool for a
+unit that is current there. `shared_destructions` then compares the two plans. If the base's plan fails, all the unit's
+destructions count as the pull request's own, because it may be the fix.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -30,7 +32,11 @@ _Plans = Mapping[UnitAddress, UnitReport]
 
 
 def with_pending_destructions(workspace: Workspace, report: Report, base: str, concurrency: int | None) -> Report:
-    """Set `pending` for the units of a report that `with_base_work` has compared with commit `base`."""
+    """Set `pending` for the units of a report in which `base_work.py` has marked the work of commit `base`.
+
+    That module also sets each environment's `base_source`: the commit that the base branch deploys there. It is `base`,
+    unless the environment is pinned, for example.
+    """
     # Without a state, nothing waits.
     compared = [section for section in report.environments if section.base_source and not section.is_new]
     if not any(_has_own_data_loss(row) for section in compared for row in section.units):
@@ -39,18 +45,25 @@ def with_pending_destructions(workspace: Workspace, report: Report, base: str, c
     with closing(invocation.sources), suppress(NylError):
         plans = _plans_at_base(invocation, compared, base)
         return replace(report, environments=tuple(_marked(invocation, each, plans) for each in report.environments))
-    return report
+    return report  # After an error, such as an invalid base, nothing is pending in any environment.
 
 
 def shared_destructions(
     proposed: Sequence[ResourceChange], at_base: Sequence[ResourceChange]
 ) -> tuple[ResourceChange, ...]:
-    """Return the proposed changes that can lose data, and that the base's plan has too."""
+    """Return the proposed changes that can lose data, and that the base's plan has too.
+
+    Changes match by address and action. If the address may differ between the plans, type and action are enough:
+
+    * A plan does not list a moved resource's old address. After a move from `disk.a` to `disk.b`, a proposed
+      `replace disk.b` matches the base's `replace disk.a`.
+    * An address with a secret is masked, as in `db["***"]`, and perhaps in only one of the two plans. That also applies
+      if the mask has a suffix that tells secrets apart.
+    """
     # The objects that a failed apply left behind must not make its fix wait.
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
-    # A plan does not list a moved resource's old address, so its type has to identify it. The same goes for a masked
-    # address, even with a suffix, because only one of the two plans may mask it.
     moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
+    # Only a waiting change without an exact match can match by type.
     unmatched = {_type_and_action(change) for change in waiting.difference(proposed)}
     masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
     shared = []
@@ -67,7 +80,10 @@ def _type_and_action(change: ResourceChange) -> tuple[str, ResourceAction]:
 
 
 def _has_own_data_loss(row: UnitReport) -> bool:
-    """Return whether the pull request changes a unit, and a rollback would stop its plan."""
+    """Return whether the pull request changes a unit, and the unit's execution would lose data.
+
+    Teardowns are not considered. Neither is a unit whose work is all the base's, or that could not be compared.
+    """
     if row.on_base or row.is_uncompared or row.verdict is Action.TEARDOWN:
         return False
     return bool(data_losses(row.kind, row.resources or ()))
@@ -96,28 +112,31 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
 def _plan_with_producers(
     invocation: Invocation, at_base: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
 ) -> _Plans:
-    """Plan those units that may run, with their producers, whose pending work can cause a destruction."""
+    """Plan `units` at the base, with their producers, whose pending work can cause a destruction."""
     producers: dict[UnitAddress, Set[UnitAddress]] = {}
     for prepared in at_base.values():
         producers |= required_producers(prepared)
     planned = units_to_plan(producers, changed=frozenset(), always=units)
     named = {name: frozenset(each.unit for each in planned if each.environment == name) for name in at_base}
     invocation = _invocation_for(invocation, [at_base[name] for name in at_base if named[name]])
+    # `preview` also makes provisional plans for the units that wait for a producer.
     planner = Planner(invocation, PlanRequest(Selection(invocation.order), preview=True), named)
     plans = {}
     for section in planner.sections():
         for row in section.units:
             address = UnitAddress(row.unit, section.environment)
+            # A forecast is a unit's expected result. A unit without one does not run at the base, so nothing waits.
             if forecast := planner.forecasts.get(address):
-                # A unit that waits for a producer has a key only in its forecast.
+                # The row of a unit that waits for a producer lacks the execution key.
                 plans[address] = replace(row, execution_key=forecast.key)
     return plans
 
 
 def _invocation_for(invocation: Invocation, at_base: Sequence[PreparedEnvironment]) -> Invocation:
-    """Select the base's versions of some environments, which must be listed producers first."""
+    """Return an invocation that plans these environments, without policies. They must be listed producers first."""
     producers: dict[str, frozenset[str]] = {}
     for prepared in at_base:
+        # `foreign` has a unit's producers in other environments.
         referenced = frozenset(str(each.environment) for unit in prepared.units.values() for each in unit.foreign)
         listed_earlier = set(producers)
         producers[prepared.name] = referenced & listed_earlier
@@ -143,6 +162,10 @@ def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitR
 def _resources_after_merge(
     invocation: Invocation, section: EnvironmentReport, row: UnitReport
 ) -> tuple[ResourceChange, ...]:
-    """Restore the marks that `with_added_types` removed. A replacement that becomes routine will not keep waiting."""
+    """Return a unit's changes, with the replacements of the types in its `routineReplacements` marked as routine.
+
+    If the pull request adds such a type, its plan still shows the replacement as a destruction, for the reviewer. After
+    the merge, it counts as an update and will not keep waiting.
+    """
     new = prepare_at_commit(invocation.workspace, invocation.sources, section.environment, str(section.source))
     return with_routine(row.resources or (), routine_types(new.units[row.unit].rendered.spec))

@@ -1,10 +1,15 @@
 """Find the units that a pull request changes in a promoted environment.
 
-Such an environment is usually some merges behind, so its receipts do not show which work a pull request causes. The
-base branch takes their place.
+Suppose that merges deploy `dev`, and that a PromotionPath passes its commits on to `prod`. `dev` is then an earlier
+*stage* of `prod`. `prod` is usually some merges behind, so its receipts do not show which work a pull request causes.
+The base branch takes their place. The PromotionPath's `planPullRequests` selects one of two uses:
 
-With `planPullRequests: true`, the units that `UnitChanges.reached` returns are planned. If the field is omitted,
-`with_unplanned_promotions` warns about an edit that no earlier stage's plan shows, such as a new size only for prod.
+* If it is true, the units that `UnitChanges.reached` returns are planned.
+* If it is omitted, `with_unplanned_promotions` warns about an edit that no earlier stage's plan shows, such as a new
+  size only for `prod`.
+
+A *publication* is a unit that renders Kubernetes manifests. A unit's *fingerprint* identifies such manifests, or the
+output of its `fingerprint` command. Either can depend on any file, and on its *references* to producers' outputs.
 """
 
 from collections.abc import Container, Hashable, Iterator, Mapping, Sequence, Set
@@ -45,7 +50,7 @@ _PLACEHOLDER = "unknown"
 
 
 class UnitChanges:
-    """Compares the units at a pull request's `commit` with those at its `base`."""
+    """Compares the units at a pull request's `commit` with those at its `base`. Each `_find_x` is cached as `_x`."""
 
     def __init__(self, invocation: Invocation, base: str, commit: str) -> None:
         self._invocation = invocation
@@ -59,7 +64,8 @@ class UnitChanges:
     def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
         """Return the changed and removed units, and their consumers. In case of doubt, a unit counts as changed.
 
-        `running` has the units of other environments that the merge may run. Raises NylError.
+        A change in another environment reaches a consumer only if its unit is in `running`, which has the units that
+        the merge may run. Raises NylError.
         """
         old, new = self._sides(environment)
         units = self._edited(environment) | units_with_changed_secrets(self._workspace, new, self._base)
@@ -98,9 +104,10 @@ class UnitChanges:
         return changed
 
     def _edits(self, environment: str, name: str) -> UnitEdits:
-        """Describe a unit's edits with values that are equal for the same edit in another environment.
+        """Describe a unit's edits as sets, so that those of another environment can be subtracted.
 
-        This runs no fingerprint command, which may need the environment's credentials.
+        For example, a new `spec.size` gives the same members in `dev` and `prod`, even if a template computes different
+        sizes. This runs no fingerprint command, which may need the environment's credentials.
         """
         old, new = self._sides(environment)
         is_edited = name in self._edited(environment)
@@ -116,9 +123,10 @@ class UnitChanges:
         try:
             return UnitEdits(declared, self._manifest_edits(old, new, name))
         except NylError:
-            return UnitEdits(declared, rendered=None)
+            return UnitEdits(declared, rendered=None)  # The manifests cannot be rendered, so their edits are unknown.
 
     def _declared_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> set[Hashable]:
+        """Return the changed spec fields and lines. With a changed field, add the edits of the Environment's values."""
         fields = changed_fields(old.units[name].rendered.spec, new.units[name].rendered.spec)
         # "edited" also represents a change outside the spec and the files, such as a label.
         edits: set[Hashable] = {"edited", *fields, *self._file_edits(old, new, name)}
@@ -130,6 +138,7 @@ class UnitChanges:
         """Yield the edited lines of each changed file, or else its path."""
         before = _input_files(old, name)
         after = _input_files(new, name)
+        # Each file is a pair of the spec field that includes it, and its path.
         changed = {file for file in before.keys() | after.keys() if before.get(file) != after.get(file)}
         old_texts = self._read(self._base, {path for _field, path in changed & before.keys()})
         new_texts = self._read(self._commit, {path for _field, path in changed & after.keys()})
@@ -184,7 +193,10 @@ class UnitChanges:
         return changed_declarations(old, new) | removed
 
     def _find_fingerprint_may_differ(self, environment: str, name: str) -> bool:
-        """Return whether an unedited unit's fingerprint or rendered manifests differ, or cannot be compared."""
+        """Return whether an unedited unit's fingerprint differs, or cannot be compared.
+
+        Both sides are evaluated with the last deployed values of its references and promotions.
+        """
         old, new = self._sides(environment)
         if old is None or not new.has_fingerprint(name):
             return False
@@ -199,10 +211,10 @@ class UnitChanges:
             values = _with_placeholders(unit, known)
             uses_placeholder = values != known
             if uses_placeholder and not _is_publication(unit):
-                return True  # With a placeholder, a command could read other files.
+                return True  # Given a placeholder, its `fingerprint` command could read other files than in a run.
             before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
         except NotInitialized:
-            return False
+            return False  # The environment has no state, so nothing is deployed either.
         except NylError:
             return True
         return before != after
@@ -228,7 +240,7 @@ def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -
 
 
 def _undecided_paths(project: Project, in_report: Container[str]) -> Iterator[tuple[PromotionPath, list[str]]]:
-    """Yield each path that omits `planPullRequests`, with the earlier stages that pull requests do plan."""
+    """Yield each PromotionPath that omits `planPullRequests`, with the earlier stages that pull requests plan."""
 
     def is_planned_for_pull_requests(stage: Environment) -> bool:
         promotion_path = source_path(project, stage)
@@ -239,7 +251,7 @@ def _undecided_paths(project: Project, in_report: Container[str]) -> Iterator[tu
         if promotion_path is None or promotion_path.plan_pull_requests is not None:
             continue
         stages = earlier_stages(project, environment)
-        # With `separate_plans`, only the comment of the first stage gets the warning.
+        # `separate_plans` in nyl.toml gives each environment its own report. Only the first stage's gets the warning.
         if stages and stages[0].name in in_report:
             yield promotion_path, [stage.name for stage in stages if is_planned_for_pull_requests(stage)]
 
@@ -255,7 +267,7 @@ def _is_publication(unit: CheckedUnit) -> bool:
 
 
 def _deployed_values(unit: CheckedUnit, snapshot: StateSnapshot | None) -> dict[str, Any]:
-    """Return the last values of those references of a unit that have one."""
+    """Return the last values of a unit's references and promotions that have one, by JSON pointer in its spec."""
     if snapshot is None:
         return {}
     values = Promotions(snapshot.promotions).values(unit)

@@ -1,7 +1,13 @@
 """`nyl plan --teardown`: a dry run of `nyl teardown`.
 
-It records the same request as that command, in a ledger that is never written. The drivers then plan each teardown
-from the unit's recorded spec and files.
+For `nyl plan --teardown -e dev --unit db`, `_plan_environment` takes these steps:
+
+1. It loads the state of `dev` into a *ledger*, a copy in memory that is never written back.
+2. It adds the same request for `db` that `nyl teardown` would record.
+3. `LifecycleWork`, which manages a run's deletions, decides whether the teardown could start.
+4. The driver plans the teardown from the recorded spec and files of `db`, and the result becomes a *row* in the report.
+
+Each environment is a `Job`: a generator that yields while it waits for a driver, so that others can continue.
 """
 
 import shlex
@@ -70,6 +76,7 @@ def _plan_or_report_error(
     revision: str | None,
     permissions: Permissions,
 ) -> Job[EnvironmentReport]:
+    """Plan one environment. An error becomes its report, so that the others are still planned."""
     try:
         return (yield from _plan_environment(invocation, environment, named, revision, permissions))
     except NylError as error:
@@ -92,7 +99,9 @@ def _plan_environment(
     recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
     lifecycle = _add_request(invocation, environment, ledger, recorded_units, named, permissions)
+    # A teardown by name proceeds despite `deletionPolicy: Retain` and declared consumers, with a warning.
     forced_warnings = tuple(request_warnings(ledger, named or frozenset()))
+    # This decides on each teardown without starting it, and stores the decisions that `deletions` then returns.
     lifecycle.agenda(ledger, named).preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
@@ -104,7 +113,7 @@ def _plan_environment(
     if recorded_units.source_commit:
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
-    # A teardown that is refused overrides no protection, such as Retain, so it needs no warning about that.
+    # A teardown that cannot start destroys nothing, so its entry in `forced_warnings` is dropped.
     denied_by_policy = [row.unit for row in rows if plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(
@@ -127,7 +136,7 @@ def _add_request(
     named: frozenset[str] | None,
     permissions: Permissions,
 ) -> LifecycleWork:
-    """Add the request to the ledger, and return the deletions that follow from it."""
+    """Add the teardown request to the ledger, and return the object that decides on it."""
     now = invocation.workspace.clock.now()
     if named is None:
         request = TeardownRequested(by="`nyl teardown --all`", at=now, reason="decommission")
@@ -139,6 +148,7 @@ def _add_request(
     facts = RunFacts.dry_run(environment.name, deployed, ledger.snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
     units = requested_units(ledger, named)
+    # The source may protect a unit although the state does not, with a Terragrunt exclusion or a newer Retain.
     apply_protections(lifecycle, ledger, environment, recorded_units, intent)
     request_teardown(lifecycle, ledger, units, intent)
     return lifecycle
@@ -155,4 +165,5 @@ def _wait_warnings(
 
 
 def _is_held_or_needs_waiver(row: UnitReport) -> bool:
+    """Return whether a unit is held, or fails a policy with `enforcement: approval`, which a person must waive."""
     return row.verdict is Action.HELD or any(result.fails(Enforcement.APPROVAL) for result in row.policies)
