@@ -1,12 +1,16 @@
 """Define the interface between the scheduler and the work that it runs.
 
-An agenda tells the scheduler which units may start, and turns their outcomes into checkpoints. Executions, inspections
-and teardowns each implement `Agenda`, so that one scheduler serves all three. The scheduler calls it in this order:
+An *agenda* tells the scheduler which units may start, and turns their outcomes into checkpoints. There is one for
+executions, one for teardowns, and one for *inspections*, in which a driver checks whether an uncertain execution was
+applied. An agenda keeps a *decision* for each unit: its status, such as ready or blocked, and the reason.
 
-1. `ready` lists the units that may start.
-2. `begin` returns a unit's start record and its work, which runs after the record is pushed.
+Suppose that `app` depends on `db`. The scheduler calls the agenda in this order:
+
+1. `ready` lists the units that may start: `db`.
+2. `begin` returns the start record of `db` and its work, which runs after the record is pushed.
 3. `checkpoint` turns the outcome into a result to push.
-4. `advance` lists the units that this result unblocks, which continue at step 2.
+4. `advance` decides on `app`, which continues at step 2 if it is ready. If that decision is slow, as when it needs the
+   output of a `fingerprint` program, `advance` defers it: the scheduler runs the slow part, then advances `app`.
 5. `renew` updates the remaining decisions once no unit is running. The scheduler then returns to step 1.
 """
 
@@ -43,11 +47,12 @@ AnyOutcome = Outcome | TeardownOutcome | InspectOutcome
 
 
 class Started(Struct, frozen=True):
-    """A unit to dispatch: its start record, the reason to run it, and the function to call."""
+    """A unit that is about to start. The scheduler pushes its start record, and only then calls `run`."""
 
     environment: str
     unit: CheckedUnit
     document: DesiredUnit
+    """The start record."""
     decision: Decision
     run: Callable[[], AnyOutcome]
     changed: Explanation | None = None
@@ -59,7 +64,7 @@ class Unblocked(Struct):
 
     ready: list[str] = []
     deferred: dict[str, Callable[[], None]] = {}
-    """Units to decide on after the next push, each with an evaluation to run in a slot first."""
+    """Unit -> an *evaluation*, which the scheduler runs on a worker thread after its next push, before `advance`."""
     stops: bool = False
     """Whether no more units may start, because one awaits approval under --fail-fast."""
 
@@ -85,12 +90,15 @@ class Ended(Struct, frozen=True):
 
     @property
     def is_misunderstood(self) -> bool:
-        """Whether a withheld variable, such as one with `-target`, shows that the operator meant something else."""
+        """Whether nyl stopped the unit because the runner sets an important variable that the unit does not receive.
+
+        For example, a teardown without the `-target` in `TF_CLI_ARGS` would destroy more than the operator meant.
+        """
         return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.VARIABLES
 
     @property
     def result(self) -> Result:
-        """The outcome as a result."""
+        """The word that reports show for the outcome."""
         match self.outcome:
             case Succeeded():
                 decision = self.started.decision
@@ -113,11 +121,12 @@ class Ended(Struct, frozen=True):
         match self.outcome:
             case Succeeded() | Removed():
                 return ""
+            # `LimitExceeded` is a subclass of `AwaitingApproval`, for a plan that nyl stopped with a reason.
             case Waiting() | Uncertain() | LimitExceeded():
                 return self.outcome.reason
             case Unknown():
                 return f"an inspection could not determine its effects: {self.outcome.reason}"
-            case AwaitingApproval():
+            case AwaitingApproval():  # the driver itself found that its plan differs from the approved one
                 return digest_mismatch_reason(self.outcome.digest)
             case NotApplied():
                 return "an inspection found no effects, so the unit can run again"
@@ -158,13 +167,13 @@ class Agenda(Protocol):
         """Return the units that may start now, in order, excluding `ended`. Called while none is running."""
 
     def advance(self, name: str) -> Unblocked:
-        """Decide on a unit that finished, was held or was evaluated, and on the units that waited only for it.
+        """Update the decisions of a unit and of those that waited only for it, and return the units that can continue.
 
-        Results may still be unpushed, so slow work must be deferred.
+        The unit has just finished, been held or been evaluated. Results may be unpushed, so slow work must be deferred.
         """
 
     def converges(self, name: str) -> bool:
-        """Return whether a ready unit is safe to run again after a crash."""
+        """Return whether a ready unit is safe to run again after a crash. The scheduler does not call this."""
 
     def begin(self, name: str) -> Started:
         """Return a unit's start record and the function to call after the record is pushed."""

@@ -1,8 +1,27 @@
-"""Check a unit's claims against those recorded in all environments, before it executes or is torn down.
+"""Check a unit's claims against those of all environments, before it executes or is torn down.
 
-A unit is checked twice. `request` checks the claims that follow from its source, before its start is recorded.
-`confirm` checks the claims that its driver finds at run time, before the first effect. Before a teardown, `establish`
-also reads the claims of new units, which may have taken over the resources under another name.
+Suppose that `db` is renamed to `database` without `movedFrom`. Both units then claim the same Terraform state, so
+`database` must not apply it, and the teardown of `db` must not destroy it. `ClaimGuard` collects the facts for such
+decisions, and `engine/rules/claims.py`, imported as `rules`, makes them. A run calls the guard in this order:
+
+1. `preload` reads the other environments' claims.
+2. `establish`, only before teardowns, asks the drivers of new units such as `database` which resources they would use.
+3. `request` checks and reserves a unit's *static* claims, which follow from its source, before its start is recorded.
+4. `confirm` checks the claims that its driver finds at run time, before the first effect.
+
+A unit's `Claims` have one of these forms. The *instance id*, such as a Terraform state's lineage, survives a move.
+
+    None                   unknown: only the driver can find them, or an earlier release stored none
+    {}                     the unit claims nothing
+    {name: ABSENT}         reserved: the resource does not exist yet, or has no id
+    {name: instance id}    the resource exists
+    {name: None}           the resource has existed, but its id is unknown
+
+`rules.established` keeps the claims of the last two forms, whose resources are known to have existed. A *declaration*
+is a unit as a commit declares it, and an *owner* is a unit as nyl's state records it.
+
+A preview must not take over existing resources, which its removal would destroy. Before `request`, a *probe* therefore
+reads its unit's Terraform state (`new_claims.py`), and only an empty one is reserved.
 
 A script's spec lists its claims, so they can also change while nothing runs. `claim_warnings` reports those changes.
 """
@@ -41,6 +60,7 @@ if TYPE_CHECKING:
 _PLANNED = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
 _DeclarationKey = tuple[str, str, str]
+"""A unit's environment, name and kind, as in `Claimant.declaration`."""
 
 FindClaims = Callable[[Claimant], Claims | str]
 """Returns a declared unit's claims with their instance ids, or the reason that they cannot be read."""
@@ -53,18 +73,21 @@ class Request(Struct, frozen=True):
     """The unit with the claims that it had before."""
     work: Work
     wanted: Claims
+    """The claims that it is about to use."""
     declared: ClaimIndex = field(default_factory=ClaimIndex)
-    """The declarations that were checked with it."""
+    """The declarations that may claim the same resources."""
     confirmed: bool = False
     """Whether the driver reported `wanted` at run time."""
     error: NylError | None = None
+    """Why the claims were refused. The unit must then have no effect."""
     source_commit: str = ""
 
     @property
     def reserved(self) -> Claims | None:
         """The claims to store in the start record, so that they survive a killed run."""
         if self.unit.claims is None and self.unit.applied:
-            # Its resources are unknown. Storing `wanted` would describe them as absent, and skip `continuity_error`.
+            # It has a receipt, but its resources are unknown. Storing `wanted` would describe them as absent, and skip
+            # the check that they still exist (`rules.continuity_error`).
             return None
         if self.error is not None:
             # A refused claim must not block the resource's owner.
@@ -91,20 +114,22 @@ class ClaimGuard:
         self._local: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
         self._local_index = ClaimIndex()
-        """Every value that `_local` has had. It only narrows the search."""
+        """Every value that `_local` has had, indexed by resource. It only narrows the search."""
         self._unfinished: list[Claimant] = []
         """This environment's units that a dead run started, and whose results are not imported yet."""
         self._declared_by_commit: dict[str, Declarations] = {}
         """The declared units of all environments, by commit."""
         self._competitor_indexes: dict[tuple[str, Work], ClaimIndex] = {}
+        """The results of `_competitors`, by its arguments."""
         self._new_unit_claims: dict[_DeclarationKey, Claims | str] = {}
-        """The results of `FindClaims`, by declaration."""
+        """The claims that `establish` read for each new unit, or the reason that it could not."""
         self._running_first: set[_DeclarationKey] = set()
-        """The new units that a plan assumes to have run before its teardowns, by declaration."""
+        """The new units that a plan assumes to have run before its teardowns."""
         self._rendered_units = cache(self._render_units)
         self.requests: dict[str, Request] = {}
+        """Each unit's latest request, by name."""
 
-    @renamed(drivers="units")
+    @renamed(drivers="units")  # 0.1.0 called the parameter `drivers`
     def preload(self, units: Iterable[CheckedUnit], source_commit: str) -> None:
         """Read other environments' claims now if a unit has claims, so that `request` does not wait for a fetch."""
         if any(has_claims(unit.driver, unit.rendered.spec) for unit in units):
@@ -132,14 +157,15 @@ class ClaimGuard:
             # It never had a resource that a new unit could have taken over.
             return
         for new in self._successors_to_read(unit, leaving, source_commit):
+            # Drivers with the same namespace, such as Terraform and OpenTofu, name their resources alike.
             is_comparable = new.claims is not None and new.namespace == namespace
             if is_comparable and new.declaration not in self._new_unit_claims:
                 self._new_unit_claims[new.declaration] = find(new)
 
     def _successors_to_read(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
-        """Return the new units whose drivers may be asked for their claims.
+        """Return the units that were declared after `leaving` last ran, and are not known to have their own resources.
 
-        Units that only HEAD declares are left out, because their code is not trusted here yet.
+        Units that only HEAD declares are left out: reading their claims runs their code, which is not trusted here yet.
         """
         before = self._declared_at(leaving.source_commit)
         declared = self._declared_at(source_commit)
@@ -148,7 +174,10 @@ class ClaimGuard:
     def request(
         self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str, found: Claims | None = None
     ) -> Request | None:
-        """Check and reserve a unit's static claims, and those `found` by a probe. Return None if it declares none."""
+        """Check and reserve a unit's static claims, and those `found` by a probe. Return None if it has no claims.
+
+        A refusal is not raised, but stored in the request's `error`. `ledger` is the run's view of the state.
+        """
         identity = document.unit
         if not has_claims(self._units.workspace.recorded_driver(identity), document.spec):
             return None
@@ -182,8 +211,8 @@ class ClaimGuard:
         unit = self._local.get(identity.name, new)
         if not self._is_preview:
             return unit
-        # Only stored claims show that a probe found the state empty. With those derived from its source, a preview
-        # could adopt resources that it did not create, and destroy them when it is removed.
+        # Keep a reserved claim only if it is stored, which shows that a probe found the Terraform state empty. With one
+        # that is derived from its source, a preview could adopt resources that it did not create, and destroy them.
         recorded = ledger.desired_of(identity.name)
         stored = recorded.claims if recorded else None
         return replace(unit, claims={**(stored or {}), **rules.established(unit.claims)})
@@ -195,7 +224,7 @@ class ClaimGuard:
     def _remaining_competitors(self, document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> ClaimIndex:
         declared = self._competitors(commit, work)
         if work is Work.TEARDOWN and _is_explicit(document):
-            # A declaration that the same request retired will not use the resource again.
+            # A declared unit that the same command has already torn down will not use the resource again.
             return ClaimIndex(other for other in declared if not _is_removed_by_same_request(other, document, ledger))
         return declared
 
@@ -218,7 +247,10 @@ class ClaimGuard:
         return self._conflict_error(replace(request, declared=ClaimIndex(at_head.values()))) is None
 
     def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
-        """Check a declared script's claims without reserving them. Return a conflict, or else any warning."""
+        """Check a declared script's claims without reserving them.
+
+        Return the error of a conflict, or else a warning if the script has dropped a claim, or else None.
+        """
         with self._lock:
             self._sync_with(ledger)
             recorded = self._local.get(unit.name) or Claimant(self._units.environment, unit.name, unit.kind, claims={})
@@ -234,7 +266,11 @@ class ClaimGuard:
             return rules.dropped_claims_warning(recorded, self._unclaimed(recorded, declared, source_commit))
 
     def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
-        """Like `request`, for a plan. A new unit without resources cannot continue this one, and will run before it."""
+        """Add a planned teardown to `requests`. Call it before the plans start, because parts of it lack the lock.
+
+        A teardown is refused while a new unit that has not run yet may be the same unit under another name. If that
+        unit's resources do not exist, it is a different one, and a reconcile would run it first. So a plan ignores it.
+        """
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:
             return
@@ -249,7 +285,7 @@ class ClaimGuard:
         self.request(document, Work.TEARDOWN, ledger, source_commit)
 
     def confirm(self, name: str, found: Claims) -> NylError | None:
-        """Check and record the resources and instance ids that a unit's driver found."""
+        """Check and record the claims that a unit's driver found. Return a refusal, and store it in the request."""
         with self._lock:
             before = self.requests[name]
             request = replace(before, wanted=dict(found), confirmed=True)
@@ -274,9 +310,13 @@ class ClaimGuard:
         return error
 
     def is_owned_elsewhere(self, name: str) -> bool:
-        """Return whether a preview's unit never used its requested resources, or others have recorded all of them."""
+        """Return whether a preview's unit, whose teardown was refused, can be released because it owns no resource.
+
+        That is so if it never used the resources, or if other environments have recorded all of them.
+        """
         request = self.requests[name]
         if rules.is_new_to(request.unit, request.wanted):
+            # It was never allowed to use them, whether or not they have another owner.
             return True
         owners = [unit for unit in self._units_of_other_states() if rules.established(unit.claims)]
 
@@ -296,6 +336,7 @@ class ClaimGuard:
 
     @cached_property
     def _other_states(self) -> dict[str, ClaimIndex | NylError]:
+        """The owners in each other environment, or the error that prevents reading its state."""
         return dict(_other_environments(self._states, self._units.environment))
 
     def _set_local(self, unit: Claimant) -> None:
@@ -309,6 +350,7 @@ class ClaimGuard:
         for name, document in ledger.recorded.items():
             if name not in self._local and document.unit.uid is not None:
                 self._set_local(_recorded_claimant(self._units, document, ledger.observed_of(name)))
+        # These units have a dead run's record that this run has yet to import.
         pending = set(ledger.takeover.pending)
         unfinished = _unfinished_claimants(self._units, ledger.snapshot) if pending else ()
         self._unfinished = [unit for unit in unfinished if unit.name in pending]
@@ -378,7 +420,7 @@ class ClaimGuard:
         return rules.without_dropped_claims(owner, self._rendered_units(request.source_commit))
 
     def _render_units(self, commit: str) -> Mapping[str, RenderedUnit]:
-        """Render all units of this environment, which can be a preview. Other lookups omit those without claims."""
+        """Render all units of this environment, which can be a preview. `_declared_at` omits those without claims."""
         project = self._units.workspace.partial_project_at(commit)
         environment = project.environments.get(self._units.environment)
         if environment is None:
@@ -411,20 +453,23 @@ class ClaimGuard:
                 yield replace(unit, claims=claims)
 
     def _successor_error(self, request: Request, document: DesiredUnit) -> NylError | None:
-        """Find a new unit that has not run yet and may continue a leaving unit, possibly on a migrated state."""
+        """Refuse a teardown while a new unit may be the leaving one under another name, even on a migrated state."""
         if request.work is not Work.TEARDOWN or _is_explicit(document):
             return None
         unit = request.unit
         before = self._declared_at(document.source_commit)
         owners = self._owners()
+        # 1. A new unit has not run yet, and has the same name or source, or claims that are unknown or were refused.
         not_run_yet = [other for other in request.declared if other.declaration not in self._running_first]
         if error := rules.successor_error(unit, before, not_run_yet, owners):
             return error
+        # 2. `establish` could not read a new unit's claims.
         for new in rules.unproven_units(unit, before, request.declared, owners):
             claims_or_reason = self._new_unit_claims.get(new.declaration)
             # This job is not expected to have another environment's credentials.
             if isinstance(claims_or_reason, str) and new.environment == unit.environment:
                 return rules.unknown_claims_error(unit, new, claims_or_reason)
+        # 3. `establish` found that a new unit uses one of the leaving unit's resources.
         return rules.teardown_error(unit, rules.established(unit.claims), self._new_units_with_claims(request))
 
     def _reread_competitors(self, request: Request) -> None:
@@ -445,7 +490,7 @@ class ClaimGuard:
             self._other_states[name] = _environment_claimants(self._states, name)
 
     def _competitors(self, source_commit: str, work: Work) -> ClaimIndex:
-        """Return the declarations at the source commit and at HEAD.
+        """Return the declarations that may claim a unit's resources: those at the source commit and at HEAD.
 
         An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
         """
@@ -554,18 +599,19 @@ def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | No
 
 
 def _is_removed_by_same_request(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
-    """Return whether the request to tear down `leaving` also retired a declared unit, as `teardown --all` does."""
+    """Return whether the command that tears down `leaving` has already torn down a declared unit, as --all does."""
     if declared.environment != ledger.snapshot.environment:
         return False
     document = ledger.desired_of(declared.name)
     if document is None:
         return False
     if document.hold is None or document.unit.uid:
-        # A retired unit is held and has no incarnation. Any other unit may still use the resource.
+        # Such a unit is held and has no incarnation, and so no uid. Any other unit may still use the resource.
         return False
     deletion = leaving.deletion
     if not (deletion and deletion.requested):
         return False
+    # Either the command tears down the whole environment, or the hold has the time of its request.
     return deletion.reason is DeletionReason.DECOMMISSION or document.hold.at == deletion.requested.at
 
 

@@ -1,11 +1,14 @@
 """Keep a unit from using encrypted files that are not among its inputs and could not be decrypted.
 
-The checkout has them as a locked clone does, because a missing file changes the result of `fileexists` or
-`rsync --delete`. While a unit only plans, the files are readable and opening one fails the unit, because `try` would
-hide an error. Before its first effect they become unreadable.
+Suppose that a Git filter such as git-crypt encrypts `other/secrets.tfvars`, and the runner lacks the key. The unit's
+checkout still has the file, as ciphertext, because a missing file would change the result of Terraform's `fileexists`
+or of `rsync --delete`. `guarded` watches whether any process opens such a file, and fails the unit if one does.
 
-Permissions do not stop root, so a script that runs as root lacks the files instead. Terraform keeps them, because an
-apply evaluates `fileexists` again, and the watch reports a provisioner's read afterwards.
+* While the unit only plans, the files are readable, because Terraform's `try()` would hide a permission error.
+* Before the unit's first effect, they are *locked*: they lose all permissions.
+
+Permissions do not stop root. For a script that runs as root, nyl therefore has to delete the files instead. It does not
+do so for Terraform, because an apply evaluates `fileexists` again. A provisioner's read is then reported afterwards.
 """
 
 from collections.abc import Callable, Mapping
@@ -31,9 +34,13 @@ def guarded(
     driver: Driver,
     operation: UnitOperation,
 ) -> _Outcome | Failed:
-    """Call `act`, and fail with a file's error if the unit opens it."""
+    """Call `act` and return its outcome. `errors` has the files to guard, each with the error for opening it.
+
+    If the unit opens one, it fails with that error, unless it is uncertain or the operation is a manual command.
+    """
     may_have_effects = not _starts_read_only(driver, operation)
     guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, removes=removes_encrypted_files(driver))
+    # The context calls these when it resets the checkout, and when the driver submits its plan with `context.confirm`.
     context.restore = guard.restore
     context.before_effects = guard.before_effects
     try:
@@ -45,7 +52,7 @@ def guarded(
     if failure is None:
         return outcome
     if operation is UnitOperation.NATIVE:
-        # A manual command's exit code and state changes must be reported as they are.
+        # The exit code and state changes of a manual command, such as `nyl exec`, must be reported as they are.
         return outcome
     if isinstance(outcome, Uncertain):
         # Reporting a failure instead would hide that the unit's effects are unknown.
@@ -56,11 +63,12 @@ def guarded(
 
 
 def _starts_read_only(driver: Driver, operation: UnitOperation) -> bool:
-    """Return whether the driver has no effect at all, or none before it has confirmed its plan."""
+    """Return whether the operation has no effects at all, or none before `_Guard.before_effects` is called."""
     if operation is UnitOperation.PLAN:
         return True
     if operation is UnitOperation.NATIVE:
         return False
+    # The decorator `@confirms` sets this attribute on a method that calls `context.confirm` before its first effect.
     if operation is UnitOperation.TEARDOWN:
         return hasattr(getattr(driver, "teardown", None), "confirms")
     return hasattr(driver.execute, "confirms")
@@ -80,6 +88,7 @@ class _Guard:
         self._opened: set[Path] = set()
 
     def start(self) -> None:
+        """Watch the files. Lock or delete them if the unit may have effects, or if they cannot be watched."""
         # A plan step may have replaced a file with a link, whose target must keep its permissions.
         files = [file for file in self._errors if file.is_file() and not file.is_symlink()]
         self._watch = watch_opens(files)
@@ -92,17 +101,20 @@ class _Guard:
                 file.chmod(0)
 
     def stop(self) -> None:
+        """End the watch and remember the opened files. Locked or deleted files stay so."""
         if self._watch is not None:
             self._opened |= self._watch.opened()
             self._watch.close()
             self._watch = None
 
     def restore(self) -> None:
+        """Reset the checkout, and guard its files again."""
         self.stop()
         self._reset_checkout()
         self.start()
 
     def before_effects(self) -> Failed | None:
+        """Fail the unit if its plan has opened a file. Otherwise, lock or delete the files."""
         self.stop()
         if failure := self.failure():
             return failure
@@ -111,6 +123,7 @@ class _Guard:
         return None
 
     def failure(self) -> Failed | None:
+        """Return the failure for an opened file. It is retryable only if the unit cannot have had effects."""
         if not self._opened:
             return None
         error = self._errors[min(self._opened)]

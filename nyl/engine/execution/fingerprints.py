@@ -1,7 +1,11 @@
 """Collect the inputs of an execution key, and run the fingerprint programs among them.
 
-A fingerprint is a program whose output is part of the key, so that a unit runs again when something outside Git
-changes. It runs during resolution, once per resolved spec.
+A *fingerprint* is a program whose output is part of the key, such as `fingerprint: git describe --tags`. The unit then
+runs again when something other than its files changes.
+
+nyl calls `KeyInputs` when it computes a unit's key. The program runs once per *resolved spec*: the spec in which
+references, such as `fromUnit`, are replaced by their values. A spec without references is known from the start, so
+`evaluate_ahead` or `evaluate_in_job` can run those programs earlier, and in parallel.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -28,16 +32,19 @@ from nyl.units.machine import machine_variables, proxy_warning
 
 
 class Fingerprints(Struct):
-    """Evaluates fingerprints in the slots of a run, without secrets."""
+    """Runs fingerprint programs and caches their results. A program does not receive its unit's `env.secrets`."""
 
     environment: str
     slots: SlotPool
+    """The directories for checkouts, each used by one unit at a time."""
     workplace: Callable[[str], UnitCheckouts]
+    """Returns the checkouts that a unit needs, by its name."""
     environ: Mapping[str, str]
     cancellation: CancellationToken
     _known: dict[tuple[str, str], str] = {}
     """The results, by unit and digest of the resolved spec."""
     secret_values: Callable[[], Iterable[str]] = lambda: ()
+    """Returns the values to mask in the program's messages."""
     runner_variables: tuple[str, ...] = ()
     """The names in `runner.variables`."""
 
@@ -49,20 +56,21 @@ class Fingerprints(Struct):
         return self._known[key]
 
     def _evaluate(self, unit: CheckedUnit, argv: tuple[str, ...], spec: Mapping[str, Any]) -> str:
+        """Check out the unit's files, and run the program there with the variables that the spec requests."""
         from nyl.git.worktree.scans import metadata_outside
         from nyl.units.commands.steps import fingerprint
         from nyl.units.context import private_folder
 
-        # The output is in the execution key, so a runner's sort order or date format would run the unit again.
+        # The locale is not passed, because another runner's sort order or date format would change the execution key.
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
         admitted = admit_unit(spec, self.environ, provider=None, machine=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
             layout = self.workplace(unit.name)
-            # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules. An unavailable
-            # filter fails the unit when it starts; an error here would stop the whole environment.
+            # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules.
+            # An unavailable Git filter fails the unit when it starts. An error here would stop the whole environment.
             directories = slot.prepare(layout, all_submodules=False, check_filters=False)
             roots = layout.roots(directories)
-            project_directory = directories.pop(MAIN)
+            project_directory = directories.pop(MAIN)  # in the source commit; the rest belong to fields like `source`
             masker = tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name])
             context = UnitContext(
                 checkout=project_directory,
@@ -75,6 +83,7 @@ class Fingerprints(Struct):
                 roots=roots,
             )
             try:
+                # Move `.git` up one level, where Git still finds it, but a hash of the checkout's files does not.
                 with metadata_outside(context.roots[MAIN]):
                     return fingerprint(argv, unit.resolved(self.environment, spec), context)
             except NylError as error:
@@ -88,10 +97,12 @@ class KeyInputs(Struct, frozen=True):
     """The execution key's inputs other than the spec. Fingerprints are skipped if `fingerprints` is None."""
 
     contents: Mapping[str, UnitContents]
+    """Each unit's commits, and the inputs that it declares."""
     inputs: Mapping[str, UnitInputs]
+    """Each unit's input files, with their digests."""
     fingerprints: Fingerprints | None
     _attempted: list[str] = []
-    """The units that `evaluate_in_job` has evaluated, successfully or not."""
+    """The units that `evaluate_in_job` has evaluated, successfully or not. Only whether there are any matters."""
 
     def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
         """Return a unit's input record, or None if its fingerprint is skipped."""
@@ -105,10 +116,13 @@ class KeyInputs(Struct, frozen=True):
         return replace(record, fingerprint=self.fingerprints(unit, argv, resolved_spec))
 
     def evaluate_in_job(self, units: Iterable[CheckedUnit], workers: WorkerPool) -> Job[None]:
-        """Like `evaluate_ahead`, but let the jobs of other environments run meanwhile."""
+        """Run the fingerprints of the units without references on `workers`, which other environments share.
+
+        This is a generator, which does nothing until the caller runs it with `yield from`.
+        """
 
         def evaluate(unit: CheckedUnit) -> None:
-            with suppress(NylError):  # resolution meets the error again, and reports it for this unit
+            with suppress(NylError):  # computing the unit's key raises the error again, and reports it
                 self(unit, unit.rendered.spec)
 
         ahead = {unit.name: unit for unit in self._independent(units)}
@@ -116,7 +130,7 @@ class KeyInputs(Struct, frozen=True):
         yield from workers.map(lambda name: partial(evaluate, ahead[name]), ahead)
 
     def evaluate_ahead(self, units: Iterable[CheckedUnit], concurrency: int) -> None:
-        """Evaluate in parallel the fingerprints that need no reference. Failures recur during resolution."""
+        """Like `evaluate_in_job`, but use new threads and wait for them. Computing a key repeats a failed program."""
         if self._attempted:
             # `evaluate_in_job` has done this. Repeating it would only run the failed programs once more.
             return
@@ -131,7 +145,7 @@ class KeyInputs(Struct, frozen=True):
                 future.exception()  # waits without raising
 
     def _independent(self, units: Iterable[CheckedUnit]) -> list[CheckedUnit]:
-        """Return the units with a fingerprint whose rendered spec is already their resolved one."""
+        """Return the units with a fingerprint whose spec needs no value from another unit or from a promotion."""
         independent = []
         for unit in units:
             if not self.contents[unit.name].inputs.fingerprint:

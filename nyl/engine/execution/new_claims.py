@@ -1,4 +1,14 @@
-"""Ask a driver which resources a new unit would use, without running the unit."""
+"""Ask a driver which resources a new unit would use, without running the unit.
+
+Both entry points start the unit's plan, and abort it as soon as the driver reports its claims. For Terraform, that runs
+`init` and reads the state's lineage, which is the claim's *instance id*. The result maps the state's location to that
+id, or to `ABSENT` if the state does not exist.
+
+* `ClaimFinder` runs before a teardown, to find out whether a new unit has taken over the leaving unit's state. If it
+  cannot, it returns the reason, for the teardown's error message.
+* `probe_claims` runs before a preview's unit starts, to keep it from adopting existing resources. If it cannot read the
+  claims, it returns the failure of that unit.
+"""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -25,20 +35,21 @@ if TYPE_CHECKING:
     from nyl.units.context import UnitContext
 
 _ABORT_PLAN = Failed(FailureCategory.OWNERSHIP, retryable=True, message="only its claims were requested")
+"""Returned from `context.check_claims`, so that the driver ends its plan as if its claims were refused."""
 
 
 class ClaimFinder(Struct):
-    """Starts a declared unit's plan and stops it as soon as the driver reports its claims.
-
-    For Terraform that runs `init` and reads the state's lineage. The unit's producers need not have run.
-    """
+    """Reads the claims of the units that `commit` declares, in any environment. Their producers need not have run."""
 
     executor: "UnitExecutor"
     commit: str
     _prepared: dict[str, PreparedEnvironment] = {}
 
     def __call__(self, declared: Claimant) -> Claims | str:
-        """Return a unit's claims with their instance ids, or the reason that they cannot be read."""
+        """Return a unit's claims with their instance ids, or the reason that they cannot be read.
+
+        If its driver cannot plan or reports none, return the claims that follow from its source alone.
+        """
         from nyl.units.execution import plan
 
         try:
@@ -65,7 +76,8 @@ class ClaimFinder(Struct):
 
         invocation = self.executor.invocation
         invocation.workspace.progress(prepared.name, f"reading the claims of {unit.name}")
-        # A separate guard keeps this run's requests from applying to a unit of the same name.
+        # The run's own guard may have reserved or refused claims for another unit of the same name, so use a new one.
+        # The copy also keeps this plan out of the run's log files and warnings.
         guard = ClaimGuard(invocation.states, self.executor.recorded)
         executor = replace(self.executor, environment=prepared.name, claims=guard, logs=None, warnings=[])
         checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
@@ -84,6 +96,7 @@ class ClaimFinder(Struct):
             if rendered is None or rendered.source.commit != self.commit:
                 declared = workspace.project_at(self.commit).environments[name]
                 rendered = render_environment(workspace, declared, Source(self.commit), invocation.sources)
+            # `prepare` would raise an entry of `failures`, which is an error from rendering the run's own source.
             at_commit = replace(invocation, rendered={name: rendered}, failures={})
             self._prepared[name] = at_commit.prepare(name)
         return self._prepared[name]
@@ -92,10 +105,11 @@ class ClaimFinder(Struct):
 def probe_claims(
     executor: "UnitExecutor", prepared: PreparedEnvironment, document: DesiredUnit, observed: ObservedUnit | None
 ) -> Claims | Failed:
-    """Read the claims of a preview's unit that has applied nothing yet. An empty state counts as absent.
+    """Read the claims of a preview's unit that has applied nothing yet. Return {} if it needs no probe or has none.
 
-    This precedes the start record, which therefore lists only a state that was empty. If the run is killed, its claims
-    show whether the resources in that state are the preview's own.
+    A Terraform state without resources counts as `ABSENT`. The run refuses any other, unless the unit has reserved it
+    before. The start record is written after the probe, so it reserves only a state that was empty. Even if the run is
+    killed, that record shows that any resources in the state are the preview's own.
     """
     from nyl.units.execution import plan
 
@@ -104,11 +118,12 @@ def probe_claims(
     unit = prepared.units[name]
     found = list[Claims]()
     can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
-    # A published tree records its owner instead. The probe has no receipt, so it would reject the unit's own tree.
+    # A script's spec already lists its claims. Published manifests record their owner instead, and the probe passes no
+    # receipt, so the driver would reject the unit's own manifests.
     if unit.is_script or unit.rendered.kind == PUBLICATION_KIND or not can_probe:
         return {}
     if observed is not None and established(observed.claims):
-        # It has used a state before, so `continuity_error` decides instead.
+        # It has used a Terraform state before. At run time, the guard checks that it still finds the same one.
         return {}
 
     def act(context: "UnitContext") -> Claims | Failed:
@@ -125,13 +140,13 @@ def probe_claims(
             return found[0]
         return outcome if isinstance(outcome, Failed) else {}
 
-    # A separate guard has no request for the unit, so the probe neither checks nor reserves a claim.
+    # A new guard does not know the unit, so the probe neither checks nor reserves a claim.
     guard = ClaimGuard(executor.invocation.states, executor.recorded)
     prober = replace(executor, claims=guard, warnings=[])
     checkouts = plan_checkouts(prepared.contents[name], prepared.inputs[name])
     result = prober.work(unit, checkouts, act, spec=spec)
     if isinstance(result, Failed):
-        return replace(result, started=False)
+        return replace(result, started=False)  # the unit has only planned
     return result
 
 

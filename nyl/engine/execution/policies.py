@@ -1,4 +1,10 @@
-"""Run the programs of a unit's policies on its plan. Anything but exit code 0 is a failure."""
+"""Run the programs of a unit's policies on its plan. Anything but exit code 0 is a failure.
+
+Each program runs in its own checkout, and finds the plan's JSON, its *document*, in the file `$NYL_PLAN`. `nyl plan`
+calls `PolicyCheck.check`, and an execution or teardown calls `PolicyCheck.enforce`.
+
+One policy can run twice: a pull request is checked with its own version of the policy, and with the base branch's.
+"""
 
 import math
 import time
@@ -37,17 +43,24 @@ class PolicyCheck(Struct, frozen=True):
     unit: str
     operation: str
     versions: Sequence[PolicyVersion]
+    """The policies to run, each with the commit that provides it. Its `origin` names that commit in messages."""
     results: dict[str, tuple[PolicyResult, ...]]
     """Receives the results, by unit."""
 
     def check(self, planned: Planned, context: UnitContext) -> Failed | None:
-        """Check a plan that will not be applied. A policy without its credentials is skipped."""
+        """Check a plan that will not be applied, and store the results. A policy without its credentials is skipped.
+
+        A failed policy is only a result. `Failed` means that the run was cancelled, or that the plan has no document.
+        """
         return self._run_all(planned, context, without_credentials=PolicyOutcome.SKIPPED)
 
     def enforce(
         self, planned: Planned, context: UnitContext, permission: Permission
     ) -> Failed | tuple[PolicyResult, ...]:
-        """Check the plan that is about to be applied. Return the results, unless a policy denies the plan."""
+        """Check the plan that is about to be applied, and return the results. A policy without its credentials fails.
+
+        Return `Failed` in the same cases as `check`, and if a policy denies the plan.
+        """
         if failed := self._run_all(planned, context, without_credentials=PolicyOutcome.FAIL):
             return failed
         if permission.waives_policies(planned, self.results[self.unit]):
@@ -64,6 +77,7 @@ class PolicyCheck(Struct, frozen=True):
             message = "the driver has the capability `policy`, but its plan has no document"
             return Failed(FailureCategory.DRIVER_ERROR, retryable=True, message=message, started=False)
         results: dict[object, PolicyResult] = {}
+        # A plan without changes has an empty document, and runs no policy.
         versions = self.versions if planned.document else ()
         for version in versions:
             outcome, output = self._run_policy(version, planned.document, context, without_credentials)
@@ -73,7 +87,7 @@ class PolicyCheck(Struct, frozen=True):
             policy = version.policy
             commit = version.content.commit
             result = PolicyResult(policy.name, policy.enforcement, outcome, commit, output, version.origin)
-            # The base's version and the pull request's appear as one unless they differ.
+            # `identity` is a digest of the policy's spec and files. Equal versions with equal results appear as one.
             results.setdefault((version.identity, outcome, output), result)
         self.results[self.unit] = tuple(results.values())
         return None
@@ -85,12 +99,15 @@ class PolicyCheck(Struct, frozen=True):
         policy = version.policy
         output = _Output(context.sink)
         context.sink(f"Checking policy {self._label(version)}")
+        # The environment's `spec.admission` must allow the variables and secrets that the policy requests.
         if error := admission_error(policy, self.environment):
             return PolicyOutcome.FAIL, output.finish(error.diagnostic.message)
+        # They are selected as for a unit, and include the runner's certificates and locale.
         machine = machine_variables(policy.spec, self.invocation.workspace.config.runner_variables)
         secrets = project_secrets(self.invocation.workspace, self.environment.name)
         admitted = admit_unit(policy.spec, self.invocation.workspace.environ, secrets, machine=machine)
         context.masker.add(*admitted.secret_values)
+        # This kind of masker can also hide, in text only, the variables whose names suggest a secret.
         if isinstance(context.masker, DisplayMasker):
             context.masker.hide_variables(likely_secrets(admitted.variables))
         if missing := admitted.failure():
@@ -106,10 +123,13 @@ class PolicyCheck(Struct, frozen=True):
     def _run_program(
         self, version: PolicyVersion, document: bytes, context: UnitContext, admitted: Admitted, output: "_Output"
     ) -> tuple[PolicyOutcome, str]:
+        """Check out the policy's files and run its program, until its own timeout or the unit's."""
         policy = version.policy
         try:
+            # The unit occupies its own checkout directory, so the policy takes one from a second pool.
             with self.slots.secondary().slot() as slot, private_folder() as temporary:
                 layout = version.place(self.invocation.workspace)
+                # If the policy lists its `files`, each must be available, for example decrypted by its Git filter.
                 directories = slot.prepare(layout, check_filters=policy.files is not None)
                 policy_context = self._policy_context(context, admitted, directories[MAIN], temporary, output.add)
                 policy_context.roots = layout.roots(directories)
@@ -122,7 +142,8 @@ class PolicyCheck(Struct, frozen=True):
                 result = policy_context.run(with_script_file(argv, temporary))
         except (NylError, OSError) as problem:
             return PolicyOutcome.FAIL, output.finish(context.masker.mask(f"the check could not start: {problem}"))
-        output.text = context.masker.mask(output.text)  # the program may have printed a value before masking it
+        # The program may have printed a value before it registered that value with `::add-mask::`.
+        output.text = context.masker.mask(output.text)
         reason = interruption_reason(argv[0], result, policy.timeout)
         if reason is None and result.exit_code == 0:
             return PolicyOutcome.PASS, output.finish()
@@ -166,7 +187,7 @@ class _Output(Struct):
             self.text += f"{line}\n"
 
     def finish(self, reason: str = "") -> str:
-        """Return at most MAX_OUTPUT characters, which include nyl's own explanation of a failure."""
+        """Show `reason`, nyl's explanation of a failure. Return the output and the reason, cut to MAX_OUTPUT."""
         if reason:
             self.show(reason)
         text = self.text.strip("\n")

@@ -1,4 +1,13 @@
-"""Build what a run stores about its units: desired documents, receipts, conditions and audit records."""
+"""Build the documents that a run stores about its units, and compare them with the stored ones.
+
+* Before a unit starts, `desired_document` describes its spec and inputs. `changes_of` says how they have changed.
+* When it ends, `receipt_checkpoint` or `condition_checkpoint` records its result.
+* A unit that does not run may still need a new desired document, for example after an edit of its `teardown` script.
+  `changed_without_running` decides that, and `step_warnings` warns if the new script may not match the deployment.
+* `audit_details` summarizes the approvals, forced units and drift repairs for the transition commit.
+
+A stored value can contain a GitHub secret. Its position is stored too, for the jobs that do not know that secret.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Self
@@ -53,6 +62,7 @@ class RunFacts(Struct, frozen=True):
     source_commit: str
     source_revision: str
     read_desired: str
+    """The commit of the state's `desired` branch that the run has read."""
     operation: str = "reconcile"
     """The name in leases, run records and transitions."""
     reason: str = ""
@@ -62,11 +72,11 @@ class RunFacts(Struct, frozen=True):
     reapply: Data = {}
     """Who forced units with --reapply, and why."""
     secret_values: Callable[[], Collection[str]] = lambda: ()
-    """Returns the GitHub secrets that stored documents locate."""
+    """Returns the values of the GitHub secrets that this job knows."""
     secret_variables: Callable[[], Collection[str]] = lambda: ()
     """Returns the names of the variables that have the value of a GitHub secret."""
     with_secret_versions: Callable[[str, Receipt], Receipt] = lambda _unit, receipt: receipt
-    """Completes the receipt of a unit that this run has executed."""
+    """Adds the versions of a unit's SOPS secrets to its new receipt; see `rotations.py`."""
 
     def locate_secrets(self, values: Data) -> SecretRanges:
         """Return the positions of the known GitHub secrets in values that are about to be stored."""
@@ -119,34 +129,39 @@ def desired_document(
 
 
 def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
-    """Locate the secrets in a document that changes anyway. Each job knows other secrets, so they cause no write."""
+    """Add the secrets' positions to a document that is written anyway.
+
+    Jobs know different secrets, so different positions alone must not cause a write.
+    """
     return replace(document, secret_ranges=facts.locate_secrets(document.resolved_spec))
 
 
 def changed_without_running(
     recorded: DesiredUnit | None, document: DesiredUnit, step_files: StepFileComparison | None = None
 ) -> bool:
-    """Return whether a current unit's document or step scripts have changed, or its snapshot was committed."""
+    """Return whether a unit that does not run needs `document` to replace its `recorded` desired document."""
     if recorded is None:
         return False
     if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
         return True
     if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
         return True
+    # The unit was deployed from uncommitted files with --worktree, and the source is now an ordinary commit.
     if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):
         return True
+    # The files of a script's `verify` or `teardown` step have changed, and apply to the deployed resources.
     return step_files is not None and step_files.changes(recorded, document).is_safe_update
 
 
 def changes_record(prepared: PreparedEnvironment, ledger: Ledger, unit: CheckedUnit, resolution: Resolution) -> bool:
-    """Return whether a run would record a current unit again, at the source commit."""
+    """Predict `changed_without_running` for a current unit, without a run."""
     recorded = ledger.desired_of(unit.name)
     document = desired_document(RunFacts.dry_run(prepared.name, prepared.source), unit, resolution, recorded)
     return changed_without_running(recorded, document, prepared.step_files)
 
 
 def fetch_step_files(prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger) -> None:
-    """Fetch the recorded commits with which the current scripts' steps are compared."""
+    """Fetch the commits at which up-to-date scripts were recorded, to compare their steps' files with today's."""
     if prepared.step_files is not None:
         prepared.step_files.fetch(_current_scripts(prepared, resolutions, ledger).values())
 
@@ -154,7 +169,7 @@ def fetch_step_files(prepared: PreparedEnvironment, resolutions: Mapping[str, Re
 def _current_scripts(
     prepared: PreparedEnvironment, resolutions: Mapping[str, Resolution], ledger: Ledger
 ) -> dict[str, DesiredUnit]:
-    """Return the stored documents of the scripts that are current without having run."""
+    """Return the stored documents of the scripts that are up to date, and have no new result in this run."""
     found = {}
     for name, resolution in resolutions.items():
         is_current = resolution.status is DecisionStatus.CURRENT and not resolution.is_skipped
@@ -194,7 +209,8 @@ def receipt_checkpoint(
 ) -> Checkpoint:
     """Return a successful execution's checkpoint. Sensitive outputs are never recorded.
 
-    If it `is_inspected`, an earlier run executed the unit, possibly with other secrets.
+    `is_inspected` means that the driver has only found that an earlier run's uncertain execution was applied. That run
+    may have had other secrets, so the receipt then gets no secret versions.
     """
     from nyl.units.admission import requested_variables
 
@@ -236,7 +252,10 @@ def condition_checkpoint(
     now: Instant,
     work: Work = Work.EXECUTION,
 ) -> Checkpoint:
-    """Return the checkpoint of failed or uncertain work, keeping the receipt, repair and teardown progress."""
+    """Return the checkpoint of failed or uncertain work.
+
+    It keeps the previous receipt and claims, any record of `nyl exec` (a "repair"), and a teardown's progress.
+    """
     if isinstance(outcome, Failed):
         condition = Condition(
             state=ConditionState.FAILED,
@@ -260,12 +279,14 @@ def condition_checkpoint(
             retryable=False,
             work=work,
             unstarted=False,
+            # An uncertain outcome has a category only if the unit must wait for a person before any retry.
             needs_operator=outcome.category is not None,
         )
     receipt = recorded.receipt if recorded else None
     teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
     claims = recorded.claims if recorded else {}
     observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
+    # A driver returns `Failed` only if there were no unreported effects. Otherwise it returns `Uncertain`.
     return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
 
 
@@ -327,7 +348,7 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
 
 
 def _equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
-    """Compare two documents, ignoring the commit or run from which their producers' receipts were read."""
+    """Compare two documents, except for former names, secrets' positions, and where producers' receipts were read."""
     comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
     if comparable != document:
         return False

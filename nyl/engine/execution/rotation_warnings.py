@@ -1,4 +1,12 @@
-"""Build NYL-SECRET-ROTATED, with the commands that deploy the rotation. `rotations.py` finds the facts."""
+"""Build the warning for a *rotation*: a secret has a new value in the SOPS file, but units last ran with the old one.
+
+`rotations.py` finds those units and creates a `PendingRotation`. In the simplest case, NYL-SECRET-ROTATED reads:
+
+    secrets/prod.yaml has a different value for db.password than these units last ran with: db
+    run `nyl reconcile -e prod --unit db --reapply --reason rotation`; if the deployed value is the newer one, ...
+
+The fix has up to three parts: the steps that must come first, the commands, and then cautions and hints.
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 
@@ -29,17 +37,24 @@ class PendingRotation(Struct, frozen=True):
 
     prepared: PreparedEnvironment
     file: str
+    """The SOPS file's name."""
     secrets: tuple[OldSecret, ...]
     is_proposed: bool
     """Whether the file is that of a commit under review."""
     is_local: bool
+    """Whether the commands need --local."""
     redeploys: bool
     """Whether `secrets.redeploy` is set."""
     obstacles: tuple[OldSecret, ...]
+    """The old secrets of the units that `secrets.redeploy` cannot run. It then runs no other unit for these keys."""
     unmerged: frozenset[str]
+    """The keys whose value in the file is not the newest one of the source commit or the default branch."""
 
     def reapply_warning(self, failures: Mapping[str, Condition], *, can_redeploy: bool) -> Diagnostic:
-        """Return the warning for units that keep an old value. The rotation may have caused the `failures`."""
+        """Return the warning for units that keep an old value. The rotation may have caused the `failures`.
+
+        `can_redeploy` is whether `secrets.redeploy` would run any of the units, whether or not it is set.
+        """
         reapplied = self._with_failed_producers(failures)
         to_recover = [name for name, condition in failures.items() if not condition.retryable]
         fix = self._commands(reapplied, to_recover, failures)
@@ -47,7 +62,7 @@ class PendingRotation(Struct, frozen=True):
         repeated = dict.fromkeys((*reapplied, *to_recover))
         if one_offs := [name for name in repeated if is_one_off(self.prepared.units[name])]:
             fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
-        # Versions have no order, and someone may have deployed a rotation before merging it.
+        # A secret's versions do not show which is newer, and someone may have deployed a rotation before merging it.
         fix = Sentence(fix, "; if the deployed value is the newer one, merge it instead")
         if can_redeploy and not self.redeploys:
             fix = Sentence(fix, "; to deploy rotations automatically, set `redeploy = true` under [secrets]")
@@ -58,7 +73,7 @@ class PendingRotation(Struct, frozen=True):
         return Diagnostic(Code.SECRET_ROTATED, message, fix, Severity.WARNING, self.prepared.name)
 
     def promoted_warning(self) -> Diagnostic:
-        """Return the warning for units that the next reconcile runs, in an environment that no merge deploys."""
+        """Warn that merging the rotation is not enough, because this environment is deployed by promotion."""
         environment = self.prepared.name
         fix = Sentence(
             self._opening_words, command("reconcile", environment), ", because a merge deploys no promoted environment"
@@ -66,6 +81,7 @@ class PendingRotation(Struct, frozen=True):
         return Diagnostic(Code.SECRET_ROTATED, self._message, fix, Severity.WARNING, environment)
 
     def _commands(self, reapplied: list[str], to_recover: list[str], failures: Mapping[str, Condition]) -> Sentence:
+        """List `nyl recover` for each unit that needs it, the reapply, and a plain reconcile if any unit has failed."""
         environment = self.prepared.name
         recoveries = [command("recover", environment, unit=name, retry=True, reason=_REASON) for name in to_recover]
         fix = Sentence(self._opening_words, listed([*recoveries, self._reapply(reapplied)]))
@@ -75,6 +91,8 @@ class PendingRotation(Struct, frozen=True):
         return fix
 
     def _with_earlier_steps(self, fix: Sentence, failures: Mapping[str, Condition]) -> Sentence:
+        """Put the steps that must come first in front of the commands. The last one that is added is read first."""
+        # If the backend rejected a failed unit's Terraform state, its new resources need a `terraform import`.
         if rejected := with_rejected_state(failures):
             fix = Sentence(f"first {import_step(rejected)}; then ", fix)
         if self.redeploys and self.unmerged:
@@ -129,6 +147,7 @@ def is_one_off(unit: CheckedUnit) -> bool:
 
 
 def _gets_approve_option(unit: CheckedUnit) -> bool:
-    """A unit with an approval policy and a plan waits instead, because the reader has not seen that plan."""
+    """Return whether the printed command should include --approve for a unit."""
+    # The user has not seen this unit's plan, so the command must leave it waiting for an approval.
     needs_review = unit.rendered.approval is not None and unit.reports_digest
     return needs_approval_to_rerun(unit) and not needs_review

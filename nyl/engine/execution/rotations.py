@@ -1,8 +1,13 @@
 """Find the units that last ran with a secret that has since changed in the SOPS file. See docs/guide/secrets.md.
 
-Secrets are not part of the execution key, because a rotation must not repeat a one-off script. Instead, each receipt
-records the versions of the unit's secrets, which are compared with the file. With `secrets.redeploy`, the units that
-`engine/rules/rotations.py` allows run again. A warning lists the others.
+Suppose that `db` and `web` use the secret with the *key* `db.password`, and a commit changes its value. That is a
+*rotation*. Secrets are not part of the execution key, because a rotation must not repeat a *one-off* script, which is
+one that may not be safe to repeat. Instead, each receipt records the *version* of each secret: a part of the random
+initialization vector that SOPS stores with the value. A version that differs from the file's is an `OldSecret`.
+
+With `secrets.redeploy`, `db` and `web` then run again. If `db` cannot, for example because it is held, it is an
+*obstacle*, and `web` does not run either, because it would receive a password that `db` never sets. A warning lists the
+units that keep an old value, with the --reapply command that updates them.
 
 A run uses `check_file` to reject an outdated file, `redeployed_keys` to decide on a unit, `with_versions` to complete a
 receipt, and `warnings` for its report. `plan` and `status` report with `plan_warnings`. None depends on another's call.
@@ -35,7 +40,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 
 _REMINDER = timedelta(days=30)
-"""How long after the file's last edit a one-off script is named, in an environment that deploys nothing."""
+"""How long after the file's last edit a rotation counts as reported, even if no deployment has recorded that."""
 
 
 class Rotations:
@@ -46,11 +51,13 @@ class Rotations:
         self._prepared = prepared
         self._state = snapshot
         self._commit_under_review = _find_commit_under_review(invocation, prepared)
+        """Set for the plan of a pull request or another proposed commit, whose file replaces the checkout's."""
         self._file = SecretsFile(self._workspace, prepared.name, self._commit_under_review)
         self._keys_by_unit = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
         # Read now, so that no file or fetch can come between a unit's execution and its receipt.
         self._current_file = self._file.current
         self._unrecorded_versions = self._versions_in_source_commits()
+        """Unit -> key -> its assumed version, for the receipts that record none."""
         self._old_at_start = [
             each for name in self._keys_by_unit for each in self._old_secrets(name, snapshot.observed.get(name))
         ]
@@ -95,7 +102,10 @@ class Rotations:
         return tuple(each.key for each in self._old_secrets(unit, observed) if self._can_redeploy(each))
 
     def with_versions(self, unit: str, receipt: Receipt) -> Receipt:
-        """Add the versions of a unit's secrets to its new receipt, and those that other units have yet to receive."""
+        """Add the versions of a unit's secrets to its new receipt.
+
+        The receipt also lists the rotations that other units have yet to receive, so that `_was_reported` finds them.
+        """
         current = self._current_file
         pending = {each.key for each in self._old_at_start if each.unit != unit}
         versions = current.versions(self._keys_by_unit.get(unit, ()))
@@ -109,7 +119,10 @@ class Rotations:
         *,
         is_status: bool = False,
     ) -> tuple[Diagnostic, ...]:
-        """Return a warning about the units that keep an old value, and one about a rotation that no merge deploys."""
+        """Warn about the units that keep an old value, except for the `reapplied` ones.
+
+        A pull request also gets a warning if its merge will not start the units that `secrets.redeploy` would run.
+        """
         names = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
         old = [each for name in names for each in self._old_secrets(name, ledger.observed_of(name))]
         redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
@@ -129,9 +142,10 @@ class Rotations:
         return self._with_deployed_commit(warnings, stays_at_kept_commit=stays_at_kept_commit)
 
     def _stays_at_kept_commit(self, *, is_status: bool) -> bool:
-        """Return whether the report describes an environment whose units all stay at a rollback or a hotfix."""
+        """Return whether all units stay at a commit that a person has deployed with a rollback or with --source."""
+        # The state's `override` records that deployment. It `is_complete` if the commit applies to every unit.
         kept = kept_version(self._prepared.environment, self._state.override)
-        # Except for a pull request's plan, a plan or a run replaces that version with its own source commit.
+        # Except for a pull request's plan, a plan or a run replaces that commit with its own source commit.
         return kept is not None and kept.is_complete and (is_status or self._commit_under_review is not None)
 
     def _reapply_warnings(self, remaining: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
@@ -145,7 +159,7 @@ class Rotations:
     def _with_deployed_commit(
         self, warnings: list[Diagnostic], *, stays_at_kept_commit: bool
     ) -> tuple[Diagnostic, ...]:
-        """Add options such as `--source HOTFIX` to the fixes, so that they deploy the secret but no other version."""
+        """Add options such as `--source HOTFIX` to the fixes, so that they deploy the secret but no other commit."""
         if stays_at_kept_commit:
             environment = self._prepared.environment
             state = self._state
@@ -167,17 +181,24 @@ class Rotations:
                 yield OldSecret(name, key, deployed[key], response)
 
     def _response(self, unit: CheckedUnit, key: str, *, is_recorded: bool) -> Response:
+        """Classify how a unit responds to the rotation of one key. `is_recorded` is whether its receipt has versions.
+
+        RUNS: it can run again. IGNORES: it needs the secret only while it runs. The others can be obstacles: it is
+        HELD, is UNSAFE to repeat and may have stored the old value, or last ran with an UNKNOWN version.
+        """
         # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
         if key not in unit.rendered.secrets.values():
             return Response.IGNORES
         desired = self._state.desired.get(unit.name)
         if desired is not None and desired.hold is not None:
             return Response.HELD
+        # An image build needs the secret only while it runs, and so does a migration, which has `forwardOnly: true`.
         if unit.rendered.kind == IMAGE_KIND:
             return Response.IGNORES
         if recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE:
             return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE
-        # The unit received the checkout's secrets, which are its source commit's only if the environment runs HEAD.
+        # Without recorded versions, those of the unit's source commit were assumed. But a unit receives the checkout's
+        # secrets, which are the same only if the environment runs HEAD, as it does by default.
         runs_head = self._prepared.environment.source == EnvironmentSource()
         if not is_recorded and not runs_head:
             return Response.UNKNOWN
@@ -188,11 +209,15 @@ class Rotations:
 
     @cached_property
     def _keys_not_redeployed(self) -> set[str]:
-        """Decided once, so that a run does not change its mind after some units have received the new value."""
+        """The keys whose rotation runs no unit, because of an obstacle or an unmerged value.
+
+        They are decided once, so that a run does not change its mind after some units have received the new value.
+        """
         return withheld_keys(self._old_at_start, self._unmerged_keys)
 
     @cached_property
     def _unmerged_keys(self) -> set[str]:
+        """The keys whose value in the file is not the newest one of the source commit or the default branch."""
         keys = set[str]().union(*self._keys_by_unit.values())
         return keys - self._file.merged_keys(self._prepared.source, keys)
 
@@ -208,16 +233,18 @@ class Rotations:
 
     def _needs_warning(self, secret: OldSecret, failed: Collection[str]) -> bool:
         """Return whether to warn about an old secret. A unit that may never run again is usually named only once."""
-        # The branch under review is behind. It does not undo the rotation.
+        # The branch under review predates a rotation. Its value is the older one, and merging it does not undo that.
         if self._commit_under_review and secret.key in self._file.replaced_keys(self._prepared.source):
             return False
         unit = self._prepared.units[secret.unit]
+        # This is a one-off script, or a unit whose driver reads the secret itself.
         may_never_rerun = is_one_off(unit) or secret.key not in unit.rendered.secrets.values()
         if not may_never_rerun or not self._was_reported(secret.key):
             return True
-        # The reminder continues while the unit blocks the rotation, or another unit fails with the new value.
+        # It was reported before. Repeat that while it keeps `secrets.redeploy` from running the other units.
         if self._redeploys and secret in obstacles(self._old_at_start):
             return True
+        # For an UNSAFE unit, also repeat it if a unit with the same old version has failed, possibly on the new value.
         failed_to_replace = {(each.key, each.version) for each in self._old_at_start if each.unit in failed}
         return secret.response is Response.UNSAFE and (secret.key, secret.version) in failed_to_replace
 
@@ -256,8 +283,9 @@ def _find_commit_under_review(invocation: Invocation, prepared: PreparedEnvironm
         return prepared.source.commit
     workspace = invocation.workspace
     if workspace.updated_merge:
+        # The pull request's base branch has moved, so its plan uses this commit instead of HEAD.
         return workspace.updated_merge
-    return workspace.head if invocation.base_branch else None
+    return workspace.head if invocation.base_branch else None  # only a pull request has a base branch
 
 
 def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
@@ -269,13 +297,14 @@ def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, led
 
 
 def _needs_reapply(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
-    """Return whether a unit may keep its receipt, and --reapply would repeat the version that is deployed."""
-    # --reapply would run an older version of a forward-only unit that a rollback skips.
+    """Return whether to advise --reapply: the unit may not run otherwise, and it would repeat the deployed code."""
+    # A rollback skips a unit with `forwardOnly: true`, such as a migration. --reapply would run its older code.
     if resolution.is_skipped:
         return False
     if resolution.status is DecisionStatus.BLOCKED:
         return not forward_only_commit(unit.rendered.spec, ledger.desired_of(unit.name), ledger.observed_of(unit.name))
-    # Without its fingerprint, a unit is ready although it may be current.
+    # A ready unit runs anyway. But if its `fingerprint` program was not run, it has no execution key, and is reported
+    # as ready although it may be current.
     if resolution.status is DecisionStatus.READY:
         return resolution.key is None and not failed_executions(ledger, [unit.name])
     return resolution.status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED)

@@ -1,8 +1,15 @@
-"""Start each unit as soon as its producers have finished and a slot is free.
+"""Start each unit as soon as its producers have finished and a *slot*, one of the run's worker threads, is free.
 
-A result shares one push with the start records that it unblocks, and those units start only after that push succeeds.
-The push also reads new holds, so a start is recorded only when its slot is free. Results that arrive during a push
-share the next one. Slow evaluations run in slots, so they never delay a push.
+`Scheduler.run` takes an *agenda* (`agenda.py`), which says which units are ready and what their results unblock. Its
+*ledger* is the run's view of the state. A *wave* runs the ready units and all that they unblock. `Scheduler._drain`
+is its loop, and `Dispatcher` has the threads.
+
+Suppose that `app` depends on `db`. The result of `db` shares one push with the start record of `app`, and `app` starts
+only after that push succeeds. Results that arrive during a push share the next one. The push also reads new holds, so a
+start is recorded only when its slot is free. Until then, the unit is in `_Wave.waiting`.
+
+Deciding on `app` may need a slow *evaluation*, such as its `fingerprint` program. That runs in a slot too, so that it
+never delays a push.
 """
 
 import heapq
@@ -35,13 +42,15 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
 _CANCEL_POLL_SECONDS = 0.2
+# Only `Lookahead.observe` uses these two.
 _MAX_WINDOW_FACTOR = 8
 _MANY_TURNS = 8
+# The wait for more results is this share of the last push's duration, up to this many seconds.
 _LINGER_SHARE = 0.5
 _MAX_LINGER = 0.1
 
 WITHDRAW_AFTER_SECONDS = 1.0
-"""Exported for compatibility. The scheduler does not queue units."""
+"""Unused. `moved.json` exports it for code that was written for an earlier release."""
 
 
 class Evaluated(Struct, frozen=True):
@@ -54,8 +63,9 @@ class Evaluated(Struct, frozen=True):
 class Lookahead:
     """Decides how long to wait for more results, so that units that finish together share a push.
 
-    `window`, `observe` and `close` exist for compatibility. The scheduler does not record starts before their slots are
-    free, because such a unit would miss a hold that arrives while it waits.
+    The scheduler uses only `pushed` and `linger`. `window`, `observe` and `close` remain for code written for nyl
+    0.1.0. They compute how many starts to record before their slots are free, which the scheduler does not do, because
+    such a unit would miss a hold that arrives while it waits.
     """
 
     def __init__(self, slots: int) -> None:
@@ -85,7 +95,10 @@ class Lookahead:
 
 
 class Dispatcher:
-    """Runs units on one thread per slot. Call its methods only from the run's thread."""
+    """Runs units on one thread per slot. Call its methods only from the run's thread.
+
+    The scheduler submits a unit only if a slot is free, so it is *queued* here only until a thread picks it up.
+    """
 
     def __init__(self, slots: int, clock: Clock, listener: Listener) -> None:
         self._clock = clock
@@ -125,7 +138,10 @@ class Dispatcher:
         self._futures[name] = self._pool.submit(self._evaluate, name, evaluation)
 
     def due(self, starting: Collection[timedelta]) -> Instant | None:
-        """Return when the pending work and new work with the `starting` timeouts must end, or None without any."""
+        """Return the latest time by which all work must end, or None if there is none.
+
+        `starting` has the timeouts of the units that are about to be submitted.
+        """
         # Slot threads add entries meanwhile, so iterate over a copy.
         began = dict(self._began)
         ends = [at + self._timeouts[name] for name, at in began.items()]
@@ -225,13 +241,14 @@ class Dispatcher:
 
 @dataclass
 class _Wave:
-    """The units of one agenda that wait for a slot, ordered by how many units had to run before them, then by name."""
+    """The progress of one wave. A unit's *depth* is how many units had to run before it, one after another."""
 
     agenda: Agenda
     dispatcher: Dispatcher
     waiting: list[tuple[int, str]] = field(default_factory=list)
-    """A heap of depths and names."""
+    """The units that wait for a slot and have no start record yet, as a heap of depths and names."""
     depths: dict[str, int] = field(default_factory=dict)
+    """Every unit that has entered this wave."""
     evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
     """The waiting or running entries that only evaluate a unit, such as its fingerprint, instead of starting it."""
     stopped: bool = False
@@ -249,7 +266,11 @@ class _Wave:
 
 
 class Scheduler:
-    """Schedules the agendas of one run, in sequence, while `session` holds the lease."""
+    """Schedules the agendas of one run, in sequence, while `session` holds the lease.
+
+    Each push moves the lease's deadline to the latest possible end of the work, plus `grace`. `resolution_timeout` is
+    the time allowed for determining which units must run.
+    """
 
     def __init__(
         self,
@@ -292,6 +313,8 @@ class Scheduler:
             self._listener(WaveStarted(self.facts.environment, len(ready), agenda.done(ended), agenda.total(ended)))
             wave = self._run_wave(agenda, ready)
             # Results stay unrecorded only if their push failed. That ends the run, so nothing is left to decide.
+            # Otherwise, decide again on the wave's units, the newly held ones and their consumers. `advance` may have
+            # left some to the next call of `ready`, as it does with inspections.
             if not self.outcome.unrecorded:
                 agenda.renew([*wave.depths, *agenda.ledger.holds])
         return self.outcome
@@ -315,6 +338,7 @@ class Scheduler:
         self.outcome.cancelled = self._cancellation.cancelled
         if self._stopping:
             return False
+        # This covers the work itself, and deciding on the units afterwards.
         deadline = self._clock.now() + timeout + self._resolution_timeout + self._grace
         return self._send(Batch(checkpoints={}, starting={}, deadline=deadline), ledger)
 
@@ -388,7 +412,7 @@ class Scheduler:
             self._undo_start(name, wave.agenda)
 
     def _undo_start(self, name: str, agenda: Agenda) -> None:
-        """Restore the document of a unit that was dispatched but had no effect."""
+        """Undo `_start` for a unit that had no effect: revoke its start record, and restore its desired document."""
         self._revoke_record(name)
         self.outcome.dispatched.remove(name)
         before = self._replaced_documents.pop(name)
@@ -398,7 +422,7 @@ class Scheduler:
             agenda.ledger.desired[name] = before
 
     def _revoke_record(self, name: str) -> None:
-        # A start record without a result would make the unit uncertain if this run died.
+        """Remove a start record with the next push. Without a result, it makes the unit uncertain if this run dies."""
         self._revoked_records.add(name)
         self._must_push = True
 
@@ -446,7 +470,7 @@ class Scheduler:
             return True
         timeouts = [started.unit.rendered.timeout for started in starting.values()]
         timeouts += [self._resolution_timeout for name in names if name not in starting]
-        # With no unit running, the run resolves, prepares teardowns or writes its transition.
+        # With no unit running, the lease must still cover deciding on units, preparing teardowns and the final commit.
         due = wave.dispatcher.due(timeouts) or resolved_by
         return self._push(starting, due + self._grace, wave)
 
@@ -456,10 +480,12 @@ class Scheduler:
         if not wave.stopped and not ledger.is_held(name):
             self._start(started, wave)
             return
-        # The session records no start for a unit whose hold it has just read.
+        # `ledger.holds` has only the holds that were sent to this run, for which the session records no start.
+        # `is_held` also covers a hold in the state, and one under the unit's former name.
         has_start_record = name not in ledger.holds
         if has_start_record:
             self._revoke_record(name)
+        # Unless the run has stopped, the agenda now decides on the held unit and its consumers.
         self._advance(name, wave)
 
     def _push(self, starting: Mapping[str, Started], deadline: Instant, wave: _Wave) -> bool:
@@ -470,7 +496,8 @@ class Scheduler:
         succeeded = wave.dispatcher.succeeded
 
         def new_results() -> dict[str, Checkpoint]:
-            # Results that arrive while the push is retried would be lost if the job were killed during the outage.
+            # The session calls this while it retries the push, and saves the results in case the job is killed during
+            # the outage. Slot threads add entries meanwhile, so iterate over a copy.
             return {name: wave.agenda.checkpoint(succeeded.pop(name)) for name in list(succeeded)}
 
         batch = Batch(
@@ -479,7 +506,7 @@ class Scheduler:
             deadline=deadline,
             withdrawn=withdrawn,
             approvals=approvals,
-            shortens=True,
+            shortens=True,  # the deadline may move closer, so that a killed job blocks other runs for less time
             later=new_results,
         )
         self._must_push = False
@@ -506,7 +533,7 @@ class Scheduler:
     def _start(self, started: Started, wave: _Wave) -> None:
         name = started.unit.name
         desired = wave.agenda.ledger.desired
-        if name not in self._replaced_documents:  # a waiting teardown starts several times, but is reported once
+        if name not in self._replaced_documents:  # a teardown may start several times, but is reported once
             self.outcome.dispatched.append(name)
         self._replaced_documents[name] = desired.get(name)
         desired[name] = started.document
@@ -514,7 +541,7 @@ class Scheduler:
 
 
 def _teardown_continues(ended: Ended, before: ObservedUnit | None) -> bool:
-    """Return whether a waiting teardown continues in this run, which requires that it made progress."""
+    """Return whether an unfinished teardown starts again in this run: its driver asks for that, and made progress."""
     outcome = ended.outcome
     if not (isinstance(outcome, Waiting) and outcome.again):
         return False

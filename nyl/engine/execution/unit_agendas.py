@@ -1,7 +1,17 @@
 """The agendas that execute ready units and inspect uncertain ones.
 
-With the recovery policy `inspect`, the driver receives the recorded document of an uncertain execution and checks
-whether it was applied. Resolution continues from that result.
+An *agenda* supplies the scheduler with work. The scheduler calls `ready` for the units that may start, `begin` for each
+one's start record, `checkpoint` for its result, `advance` for the units that this unblocks, and `renew` once no unit is
+running. Both agendas leave each unit's status to the `Resolver`, whose *ledger* is the state with this run's results.
+
+Suppose that a run was killed while it executed `db`, on which `app` depends. The recovery policy of `db` then decides
+what follows. With `converge`, `db` is safe to run again. With `inspect`:
+
+1. `Inspections` passes the recorded document of `db` to its driver, which checks whether it was applied.
+2. If it was, `db` gets a receipt. If it had no effect, `discard_inconclusive` lets `db` start again in this run.
+3. `Executions` runs the units that are now ready, and `alternate_agendas` returns to step 1 if necessary.
+
+A unit in `RunOutcome.ended` does not start again, so deleting its entry allows it to.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -42,20 +52,26 @@ ReadRecorded = Callable[[Sequence[DesiredUnit]], Mapping[str, RecordedUnit | Nyl
 
 
 InspectUnit = Callable[[RecordedUnit, ReceiptFacts], InspectOutcome]
-"""Inspects a recorded unit in its own slot. Never raises."""
+"""Inspects a recorded unit in its own checkout. Never raises."""
 
 
 class Executor(Protocol):
-    """Executes one unit in its own slot. Called from one thread per slot."""
+    """Executes one unit in its own checkout. Called from several threads."""
 
     def __call__(
         self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, approved_digest: Permission
     ) -> Outcome:
-        """Execute a unit if its planned change is allowed. `receipt` is its previous one. Never raises."""
+        """Execute a unit if the permission `approved_digest` allows its plan. Never raises.
+
+        `receipt` describes its previous execution.
+        """
 
 
 class Executions(Struct, frozen=True):
-    """Executes the ready units, limited to `only` if given."""
+    """Executes the ready units, limited to `only` if given.
+
+    `begin` fills the two private dictionaries for `checkpoint`. `frozen` only prevents reassigning a field.
+    """
 
     facts: RunFacts
     units: Mapping[str, CheckedUnit]
@@ -71,7 +87,7 @@ class Executions(Struct, frozen=True):
     _replaced_documents: dict[str, DesiredUnit | None] = {}
     """The documents that the start records replaced."""
     _producer_receipts: dict[str, list[Receipt]] = {}
-    """The receipts of each unit's `read_producers` at its start."""
+    """For each unit, the receipts that the producers whose Terraform states it may read had at its start."""
 
     @property
     def ledger(self) -> Ledger:
@@ -99,7 +115,7 @@ class Executions(Struct, frozen=True):
         """Yield the selected units without a current receipt, including those that still wait for a producer."""
         for name, resolution in self.resolver.resolutions.items():
             is_selected = not self.only or name in self.only
-            if is_selected and not resolution.decision.readable:
+            if is_selected and not resolution.decision.readable:  # consumers can read only a current receipt
                 yield self.units[name]
 
     def advance(self, name: str) -> Unblocked:
@@ -118,12 +134,12 @@ class Executions(Struct, frozen=True):
         return unblocked
 
     def converges(self, name: str) -> bool:
-        """Return whether a ready unit's recovery policy is `converge`."""
+        """Return whether a ready unit is safe to run again after a crash."""
         spec = self.resolver.resolutions[name].resolved_spec
         return spec is not None and recovery_policy(self.units[name], spec) is RecoveryPolicy.CONVERGE
 
     def begin(self, name: str) -> Started:
-        """Build a unit's desired document and reserve its claims."""
+        """Build a unit's start record, reserve its claims, and return the function that executes it."""
         unit = self.units[name]
         resolution = self.resolver.resolutions[name]
         recorded = self.ledger.desired_of(name)
@@ -131,16 +147,23 @@ class Executions(Struct, frozen=True):
         self._replaced_documents[name] = recorded
         producers = map(resolution.producers.get, read_producers(unit.rendered, self.facts.environment))
         self._producer_receipts[name] = [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
+        # The start record is the desired document, with what later runs need even if this one is killed:
+        # 1. The positions of GitHub secrets in its values.
         document = desired_document(self.facts, unit, resolution, recorded)
         document = with_secret_ranges(self.facts, document)
+        # 2. The last success and the attempts since, because the resources of each may exist.
         document = start_record(document, recorded, observed)
+        # 3. For a unit with `forwardOnly: true`, the commit of its receipt, which a rollback must not go behind.
         previous_commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
         if previous_commit is not None:
             document = replace(document, previous_commit=previous_commit)
+        # 4. The claims that it reserves.
         document, probe_failure = self._reserve_claims(document, recorded, observed)
+        # 5. For a preview's script, a copy of this document, to tear it down even if it does not succeed.
         if self.is_preview and not self._is_refused(name):
             document = with_own_version(document, observed)
         decision = resolution.decision
+        # `limit` is what the plan may change, as with --plan. `restores` asks the driver to revert manual changes too.
         permission = allowed_change(decision.approval, decision.limit)
         receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
         changed = changes_of(unit, resolution, self.ledger)
@@ -154,7 +177,10 @@ class Executions(Struct, frozen=True):
     def _reserve_claims(
         self, document: DesiredUnit, recorded: DesiredUnit | None, observed: ObservedUnit | None
     ) -> tuple[DesiredUnit, Failed | None]:
-        """Return the start record with its claims, and the failure if they could not be read."""
+        """Return the start record with the claims that it reserves, and the failure if the probe could not read them.
+
+        A refusal is not returned. It stays in the guard's request, for which the executor fails the unit.
+        """
         found = None
         if self.probe:
             found = self.probe(document, observed)
@@ -175,11 +201,16 @@ class Executions(Struct, frozen=True):
         return request is not None and request.error is not None
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return an execution's result, with the resources that it claimed. Undo a start that had no effect."""
+        """Return an execution's result, with the resources that it claimed. Undo a start that had no effect.
+
+        `begin` requested the claims. They are `confirmed` once they have passed a second check at run time, after which
+        `wanted` has the resources that the driver reported.
+        """
         name = ended.unit
         result = self._result(ended)
         request = self._claim_request(name)
         if request is not None:
+            # If the claims were refused, the condition names the unit that owns the resource.
             result = replace(result, observed=request.with_owner(result.observed))
         if isinstance(ended.outcome, Failed) and not ended.outcome.started:
             observed = self.ledger.observed_of(name)
@@ -216,6 +247,8 @@ class Executions(Struct, frozen=True):
         )
         if not is_terraform(started.unit.rendered):
             return result
+        # Other units may read this Terraform state. Record when its outputs last changed and when a resource was last
+        # replaced, which decides whether they run again.
         name = ended.unit
         receipt = result.observed.receipt
         assert receipt is not None
@@ -250,6 +283,7 @@ class Inspections(Struct):
     inspect: InspectUnit
     only: frozenset[str] | None = None
     _loaded: dict[str, RecordedUnit | NylError] = {}
+    """The results of `read`, by unit."""
 
     @property
     def ledger(self) -> Ledger:
@@ -299,7 +333,7 @@ class Inspections(Struct):
         return Started(environment, recorded.unit, document, decision, lambda: self.inspect(recorded, receipt))
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return a receipt, with any later repair, if the execution was applied. Otherwise keep the condition."""
+        """Return a receipt if the execution was applied. Otherwise keep the condition."""
         outcome = ended.outcome
         name = ended.unit
         document = ended.started.document
@@ -308,10 +342,12 @@ class Inspections(Struct):
         self.ledger.inspected[name] = outcome
         if isinstance(outcome, Succeeded):
             unit = ended.started.unit
+            # This is the approval with which the dead run started the unit, if any.
             approval = self.ledger.takeover.approvals.get(name)
             checkpoint = receipt_checkpoint(
                 self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval, is_inspected=True
             )
+            # Keep the record that a person has changed the unit with `nyl exec` since then.
             return replace(checkpoint, observed=replace(checkpoint.observed, repair=repair_of(observed)))
         assert observed is not None
         return Checkpoint(observed)
@@ -322,7 +358,7 @@ class Inspections(Struct):
 
 
 def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
-    """Remove inspections that did not make their unit current from the outcome, so that its resolution applies."""
+    """Forget the inspections that did not make their unit current, so that it can run or be reported by its status."""
     for name, ended in list(outcome.ended.items()):
         if not ended.started.decision.inspecting:
             continue
@@ -345,7 +381,7 @@ def alternate_agendas(inspections: Inspections, executions: Agenda) -> Iterator[
 
 
 def _retryable_if_unstarted(outcome: Outcome) -> Outcome:
-    """Let the next run retry a unit that failed before it started, because an operator has no effects to check."""
+    """Let the next run retry a unit that failed before its first effect. It left nothing for a person to check."""
     if isinstance(outcome, Failed) and not outcome.started:
         return replace(outcome, retryable=True)
     return outcome
