@@ -1,4 +1,9 @@
-"""`nyl lease show` and `nyl lease break`, which also work for environments that are no longer declared."""
+"""`nyl lease show` and `nyl lease break`.
+
+A killed run keeps its lease until that expires. To continue sooner, a person finds the run with `show_lease`, breaks
+its lease with `break_lease`, and imports its results with `nyl recover`. Both functions open the state with
+`recorded_store`, so they also work for an environment that is no longer declared.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -24,7 +29,9 @@ from nyl.state.store import StateStore
 def break_lease(
     workspace: Workspace, environment: str, reason: str, author: Identity | None, run: str | None = None
 ) -> Report:
-    """Break an environment's lease. The holder's run must be imported next.
+    """Break an environment's lease, so that its holder can no longer write state. That run must be imported next.
+
+    This does not stop the holder's process. Pass its ID as `run` to avoid breaking the lease of a newer run.
 
     Succeeds with a warning if the lease is free. Raises NYL-LEASE-UNBREAKABLE if it is already broken, or if `run` is
     given and is not its holder.
@@ -39,9 +46,12 @@ def break_lease(
 
 
 def show_lease(workspace: Workspace, environment: str) -> Report:
-    """Report the lease holder and the refs of dead runs, with one fetch and no lock."""
+    """Report the lease, the run refs, and the breaks that no transition commit has recorded yet. Takes no lock.
+
+    `evidence` lists the imported runs that are kept because an uncertain unit may need one of their checkpoints.
+    """
     access = recorded_store(workspace, environment).access
-    tips = access.look()
+    tips = access.look()  # One fetch returns the commits of all the environment's refs.
     lease = access.lease(tips)
     runs_with_late_results = sorted(tips.of_runs(RunRefKind.EVIDENCE))
     runs = access.coordination.runs(tips, known={})
@@ -55,10 +65,11 @@ def show_lease(workspace: Workspace, environment: str) -> Report:
 
 
 def recorded_store(workspace: Workspace, name: str) -> StateStore:
-    """Open an environment's state at its declared location, or else on the default refs.
+    """Open an environment's state at its declared location, or on the default refs if it is not declared.
 
-    Unpublished local work is ignored, so the caller must not write to a state ref. Raises NYL-STATE-MOVED, and
-    NYL-ENVIRONMENT-UNKNOWN if an undeclared environment has no state or its remote is unreachable.
+    This skips the usual check for unpublished results of --local runs, so the caller must not write to a state ref.
+    Raises NYL-STATE-MOVED, and NYL-ENVIRONMENT-UNKNOWN if an undeclared environment has no state or its remote is
+    unreachable.
     """
     states = States(workspace)
     try:
@@ -127,6 +138,10 @@ def _break_document(broken: Break) -> Mapping[str, Any]:
 
 
 def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore | None:
+    """Look for an undeclared environment on the default refs. Return None if the remote has none of them.
+
+    `unknown` is the error for its name, which is extended and raised if the remote is unreachable.
+    """
     default_location = StateLocation.usual(name)
     store = states.unchecked_at(name, default_location)
     access = store.access
@@ -136,13 +151,15 @@ def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore
         raise _lookup_error(unknown, unreachable) from unreachable
     if not tips.commits:
         return None
+    # The record is the file state.yaml on a state branch. It has the location of all refs, or of a moved state.
     state_commits = [commit for ref in store.refs.state if (commit := tips.at(ref))]
     records = (access.documents.record(commit) for commit in state_commits)
     record = next((each for each in records if each), None)
     if record is None:
-        return store
+        return store  # Some ref exists, such as a lease, and there is no record of another location.
     if record.moved is not None:
         raise state_moved(store.refs, record.moved)
+    # The lease and the run refs may have been configured with another prefix than refs/nyl.
     prefix = record.location.get("coordinationRefPrefix", default_location.coordination_prefix)
     return states.unchecked_at(name, replace(default_location, coordination_prefix=prefix))
 

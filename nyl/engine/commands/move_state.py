@@ -1,5 +1,12 @@
 """`nyl state move`: move a state to its configured location or new name, or move units between two states.
 
+    --from URL                          `move_state`
+    --from-environment dev              `rename_environment`
+    --from-environment dev --unit db    `move_units`
+
+The first two find the old state, and pass a method of `_StateMove` to `operate_on`. That takes the old state's lease,
+calls the method with a snapshot of the state, and commits the change that it returns. `_UnitMove` works likewise.
+
 Two states cannot be written atomically. With `--unit`, the units therefore become tombstones first, are copied second
 and are dropped last: after an interruption no run tears them down, and the same command completes the move.
 """
@@ -117,7 +124,9 @@ def move_units(
     is_old_promoted = bool(old.environment.source.promotion_path)
     is_new_promoted = bool(new.environment.source.promotion_path)
     if is_old_promoted and not is_new_promoted and old.rendering.units.keys() & set(units):
-        # The commit that deselects the units cannot be promoted before they have moved. Until then, they are skipped.
+        # The old environment's promoted commit still selects the units, and the commit that deselects them cannot be
+        # promoted before they have moved. So check the new environment's commit instead. After the move, runs of the
+        # promoted commit skip the units.
         old = render_environment(workspace, old.environment, new.source, invocation.sources)
     names = named_units(origin, units)
     move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
@@ -134,9 +143,10 @@ def _find_in_repository(
     configured_refs = replace(configured, repository=None)
     candidates = list(dict.fromkeys((configured_refs, StateLocation.usual(environment))))
     if _same_repository(workspace, configured, url):
-        candidates.remove(configured_refs)
+        candidates.remove(configured_refs)  # That is the destination.
     for location in candidates:
         store = states.store_at(environment, replace(location, repository=repository))
+        # Each state branch must exist and have a state.yaml.
         fetched_tips = [store.access.look().at(ref) for ref in store.refs.state]
         initialized_tips = [tip for tip in fetched_tips if tip and store.access.documents.record(tip)]
         if len(initialized_tips) == len(fetched_tips):
@@ -155,17 +165,21 @@ def _same_repository(workspace: Workspace, configured: StateLocation, url: str) 
 
 
 def _check_published(states: States, environment: str, old_store: StateStore) -> None:
-    """Raise NYL-STATE-UNPUBLISHED if the move would leave local work behind.
+    """Raise NYL-STATE-UNPUBLISHED if the move would leave the unpublished results of --local runs behind.
 
-    Local work is stored with the fetched refs: in a mirror, or in the project's repository for its own remote.
+    They are stored where the state is fetched to. That is a cached clone for a separate state repository, and the
+    project's repository for a state on the project's remote.
     """
     in_project_repository = states.store_at(environment, replace(old_store.refs.location, repository=None))
     for store in (old_store, in_project_repository):
+        # A state without a remote has no local copy.
         if isinstance(store.access.remote, Remote):
             check_published(store.access)
 
 
 class _StateMove:
+    """Moves or renames a whole state. The old location keeps a *marker*, which stops the runners that still use it."""
+
     def __init__(
         self, workspace: Workspace, operation: StateOperation, old_store: StateStore, new_store: StateStore
     ) -> None:
@@ -196,10 +210,11 @@ class _StateMove:
         old = snapshot.environment
         new = self._operation.environment
         new_access = self._new_store.access
+        # Put the new environment's name into every unit's documents.
         renamed = Renaming(old, environments=dict.fromkeys(snapshot.desired, new)).snapshot(snapshot)
         old_place = _place(self._old_store)
-        state_record = snapshot.record
-        environment_record = snapshot.environment_record
+        state_record = snapshot.record  # state.yaml, with the location and its history
+        environment_record = snapshot.environment_record  # desired/environment.yaml, with the source commit
         event = {
             "event": RENAMED,
             "environment": old,
@@ -245,7 +260,10 @@ def _place(store: StateStore) -> dict[str, str]:
 
 
 def _check_no_evidence(snapshot: StateSnapshot, units: Collection[str]) -> None:
-    """Raise NYL-MOVE-INVALID if an uncertain unit has checkpoints, which cannot leave their environment."""
+    """Raise NYL-MOVE-INVALID if an uncertain unit has checkpoints, which cannot leave their environment.
+
+    `snapshot.evidence` has the dead runs that are kept so that `nyl recover --accept` can use their checkpoints.
+    """
     name = snapshot.environment
     for unit in units:
         if runs_needed(snapshot.evidence, {unit: snapshot.observed.get(unit)}):
@@ -280,36 +298,43 @@ def _find_by_old_name(states: States, old: str, configured: StateLocation) -> St
 
 
 class _UnitMove(Struct, frozen=True):
+    """Moves units in two operations on the old state: `retain`, then `transfer`."""
+
     workspace: Workspace
     operation: StateOperation
     old_store: StateStore
     new_store: StateStore
     units: tuple[str, ...]
     old_environment: RenderedEnvironment
-    """At the commit that must no longer select the units."""
+    """Rendered at the commit that must no longer select the units."""
     new_environment: RenderedEnvironment
     require_hold: bool
 
     def retain(self, old_state: StateSnapshot, _: Actor) -> StateChange:
-        """Turn the units into tombstones in the source state."""
+        """Turn the units into tombstones in the old state."""
         self._check(old_state, self.new_store.read())
         retained = {unit: _retained(old_state.desired[unit]) for unit in self.units}
         desired = changed_documents(old_state.desired, {**old_state.desired, **retained})
         return self._with_summary("retained", StateChange(DraftTransition(desired=desired)))
 
     def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
-        """Copy the units to the target state, and return the change that removes them from the source."""
+        """Copy the units to the new state, and return the change that removes them from the old one."""
         environments = dict.fromkeys(self.units, self.operation.environment)
+        # This rewrites the moving units' documents, and the references to them in the units that stay.
         moved = Renaming(old_state.environment, environments=environments).snapshot(old_state)
+        # Write the new state under its own lease, while the old state's lease is still held.
         operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, moved))
-        deletions = dict.fromkeys(self.units)
+        deletions = dict.fromkeys(self.units)  # None deletes a document.
         desired = changed_documents(old_state.desired, {**moved.desired, **deletions})
         observed = changed_documents(old_state.observed, {**moved.observed, **deletions})
         transition = DraftTransition(desired=desired, observed=observed, environment=self._with_former_units(old_state))
         return self._with_summary("moved", StateChange(transition))
 
     def _with_former_units(self, old_state: StateSnapshot) -> EnvironmentRecord | None:
-        """Return the old environment's record, in which older commits find the units' new place."""
+        """Record in the old environment where the units went, because a hotfix or a rollback may still declare them.
+
+        Earlier entries are kept, unless the state has that unit or its name again.
+        """
         record = old_state.environment_record
         if record is None:
             return None
@@ -320,15 +345,19 @@ class _UnitMove(Struct, frozen=True):
     def _receive(
         self, old_state: StateSnapshot, moved: StateSnapshot, new_state: StateSnapshot, _: Actor
     ) -> StateChange:
+        """Return the change that adds the units to the new state. `moved` is `old_state` with their new addresses."""
         self._check(old_state, new_state)
+        # A unit of the same name may have failed in the new environment. The moved unit replaces it and keeps its hold.
+        # It also inherits the failure, unless that attempt had the same execution key.
         moved = with_replaced_attempts(moved, new_state, self.units)
         desired = {}
         for unit in self.units:
             document = moved.desired[unit]
             replaced = new_state.desired.get(unit)
             if replaced and replaced.unit.uid == document.unit.uid:
-                continue
+                continue  # An interrupted move has already copied this unit.
             desired[unit] = apply_hold(document, replaced.hold) if replaced and replaced.hold else document
+            # A unit that ran with --worktree refers to a commit of the uncommitted files. Copy that too.
             if worktree_commit := snapshot_of(document.source_revision):
                 hand_over(worktree_commit, self.old_store.access.repository, self.new_store.access.repository)
         ledger = ledger_of(self.old_store, old_state)
@@ -408,4 +437,5 @@ class _UnitMove(Struct, frozen=True):
 
 def _retained(document: DesiredUnit) -> DesiredUnit:
     tombstone = mark_retained(document)
+    # `mark_retained` overwrites the lifecycle `held`, so apply the hold again.
     return apply_hold(tombstone, document.hold) if document.hold else tombstone

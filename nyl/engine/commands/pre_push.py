@@ -1,7 +1,15 @@
-"""The pre-push check: protect state refs and secrets, and validate each changed project at its new tip.
+"""The pre-push hook's check. It never contacts a remote.
 
-The check reads the pushed commits, not the working tree, and never contacts a remote. It finds the declared state refs
-even in an invalid project.
+`check_push_from` finds the repository, and `_PushCheck.report` then rejects a push for three reasons:
+
+1. A project that the push changes is invalid at its new tip, for example because of a typo in a unit.
+2. A new commit has clear text in a SOPS file.
+3. The push writes a ref that only nyl may write: a state branch, or a *coordination ref* such as a lease or a run ref.
+   `git push --mirror` counts too, because it deletes the state branches that have no local branch.
+
+The first two read the pushed commits, so uncommitted edits do not affect the result. For the third, an environment may
+declare other refs than the default ones. `DeclaredStates` finds those in the working tree and in the remote's last
+known commits, even in an invalid project.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -42,7 +50,7 @@ _WRONG_REPOSITORY_ERRORS = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
 
 
 class DeclaringTree(Struct, frozen=True):
-    """A source tree and its discovery settings."""
+    """A project's files, with the settings and the loader that are needed to find its environments."""
 
     tree: ProjectTree
     config: ProjectConfig
@@ -50,13 +58,14 @@ class DeclaringTree(Struct, frozen=True):
 
 
 class DeclaredStates:
-    """Finds environments with custom state refs.
+    """Finds the state refs of the environments in projects that configure custom ones.
 
-    Trees that never mention a ref field are not parsed, and files without such a field are read only once.
+    A project is parsed only if one of its files mentions a field in `_REF_FIELDS`.
     """
 
     def __init__(self) -> None:
         self._contents_without_refs: set[str] = set()
+        """The blob IDs or digests of the files without such a field, so that no other tree reads them again."""
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
         """Return the distinct state refs that the trees declare."""
@@ -96,7 +105,7 @@ class CheckedProject(Struct, frozen=True):
     refs: tuple[str, ...]
     diagnostics: tuple[Diagnostic, ...]
     config: ProjectConfig
-    """The working tree's settings if readable, otherwise the commit's."""
+    """The settings for `hooks`: the working tree's if readable, otherwise the commit's."""
 
 
 class PushReport(Struct, frozen=True):
@@ -106,6 +115,7 @@ class PushReport(Struct, frozen=True):
     checked: tuple[CheckedProject, ...] = ()
     unchanged: int = 0
     refusals: tuple[Diagnostic, ...] = ()
+    """The errors about protected refs and clear-text secrets."""
 
     @property
     def problems(self) -> tuple[Diagnostic, ...]:
@@ -197,6 +207,7 @@ class PushedTrees:
         known = ([before] if before else []) + [f"--remotes={self._remote}"]
         arguments = ("rev-list", "-1", commit, "--not", *known, "--", folder or ".")
         result = self.repository.git("--literal-pathspecs", *arguments)
+        # If Git fails, the project counts as touched and is checked.
         return result.code != 0 or bool(result.stdout.strip())
 
     def remembered(self, pushed: PushedRef) -> Iterator[str]:
@@ -213,12 +224,15 @@ class PushedTrees:
 
     @cached_property
     def _checked_out(self) -> tuple[str, ...]:
+        """The name of the current branch, or no name if HEAD is detached."""
         text = (self.repository.git_dir / "HEAD").read_text(errors="replace").strip()
         branch = text.removeprefix(_SYMBOLIC + _BRANCHES)
         return (branch,) if branch != text else ()
 
     def _tree_id(self, commit: str, folder: str) -> str | None:
+        """Return the object ID of a directory in a commit, or None if it does not exist."""
         if folder:
+            # By default, `resolve` appends ^{commit} to the revision.
             return self.objects.resolve(f"{commit}:{folder}", peel="")
         return self.objects.resolve(commit, peel="^{tree}")
 
@@ -229,6 +243,8 @@ class PushedTrees:
 
 
 class _PushCheck:
+    """The check of one push. The modules that validate a project are imported only when one needs them."""
+
     def __init__(self, repository: Repository, push: Push) -> None:
         self._root = repository.root
         self._push = push
@@ -236,6 +252,7 @@ class _PushCheck:
         self._drivers = DriverRegistry()
         self._discoveries: dict[str, Discovery] = {}
         self._caches: dict[str, Cache] = {}
+        # Git looks for changes in the working tree while the pushed commits are read.
         self._uncommitted_changes = Background(lambda: worktree_changes(repository) if repository.root else {})
 
     def report(self) -> PushReport:
@@ -248,6 +265,7 @@ class _PushCheck:
         return PushReport(self._push, checked, unchanged=len(found) - len(changed), refusals=refusals)
 
     def _find_projects(self) -> list[_PushedProject]:
+        """Return every project in the pushed commits. One that the push does not change has no `refs`."""
         found: dict[tuple[str, str], _PushedProject] = {}
         for pushed in self._push.refs:
             commit = self._trees.commit(pushed)
@@ -258,6 +276,7 @@ class _PushCheck:
         return list(found.values())
 
     def _check_project(self, found: _PushedProject) -> CheckedProject:
+        """Run the checks of `nyl validate` on a pushed project, with the nyl.toml of its commit."""
         from nyl.engine.prepare.validation import claim_problems, declared_claimants, problems_of, tree_problems
 
         tree = found.tree
@@ -288,6 +307,7 @@ class _PushCheck:
         from nyl.engine.commands.push_secrets import clear_text_errors
 
         objects = self._trees.objects
+        # The remote already has these commits, so the search for clear text excludes their history.
         remote_tips = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
         return clear_text_errors(self._trees.repository, objects, project, self._files(tree), remote_tips)
 
@@ -300,6 +320,7 @@ class _PushCheck:
         return self._drivers.driver(unit.api_version, unit.kind)
 
     def _state_ref_errors(self) -> tuple[Diagnostic, ...]:
+        """Return an error for `git push --mirror`, and one for each pushed ref that only nyl may write."""
         if self._push.allows_state:
             return ()
         states = self._declared_state_refs
@@ -311,6 +332,10 @@ class _PushCheck:
 
     @cached_property
     def _declared_state_refs(self) -> tuple[StateRefs, ...]:
+        """The declared state refs that may be on this remote. The default refs are protected without a declaration.
+
+        The remote's commits count too, so a ref stays protected after its declaration is removed locally.
+        """
         remote_commits: list[str] = []
         for pushed in self._push.refs:
             remote_commits += self._trees.remembered(pushed)

@@ -1,4 +1,11 @@
-"""The plans of the pre-push hook. A branch is planned as its merge with the base branch, like a pull request."""
+"""The plans of the pre-push hook. A branch is planned as its merge with the base branch, like a pull request.
+
+Suppose that `main` has added the unit `queue` since the pushed branch left it. A plan of the branch would remove
+`queue`, and `hooks.block_on_leaving` would reject the push. The plan of the merge keeps the unit.
+
+`plan_push` groups the environments by the branch that they deploy (`_base_of`), and plans each group with
+`_plan_against`. A plan's report has one *section* per environment.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
@@ -95,7 +102,10 @@ def _is_other_remote(repository: Repository, name: str) -> bool:
 
 
 def _base_of(remote: SourceRemote, environment: Environment, default: str, pushed: Collection[str]) -> _Base | None:
-    """Return `source.revision`, a protected branch or the default branch, whichever the remote has first.
+    """Return the branch that an environment deploys, as the first of these that exists on the remote:
+
+    1. A branch of `_deployed_ref_patterns`. A pushed one is preferred, and then the default branch.
+    2. The default branch.
 
     Return None if the push creates the base, or is a tag that the environment deploys.
     """
@@ -115,12 +125,14 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
 
 
 def _deployed_ref_patterns(environment: Environment) -> list[str]:
+    """Return `source.revision` as a branch and as a tag, or else the globs in `protectedRefs`."""
     if revision := environment.source.revision:
         return [_full_ref(revision), _TAGS + revision]
     return [_full_ref(name) for name in environment.protected_refs or ()]
 
 
 def _is_plain_branch(ref: str) -> bool:
+    """Return whether a ref is a single branch, unlike the glob `release/*` or the revision `main~1`."""
     return ref.startswith(_BRANCHES) and set(ref).isdisjoint("*?[~^@:")
 
 
@@ -129,12 +141,17 @@ def _full_ref(name: str) -> str:
 
 
 def _plan_against(open_workspace: _Open, commit: str, base: _Base | None, selection: Selection) -> PushPlan:
-    """Plan the merge with the base, or the commit itself if it needs no merge or has none."""
+    """Plan the commit's merge with the base. Plan the commit itself if no merge is needed, possible or valid.
+
+    A push to a ref that is deployed reports every unit that would leave. Any other push reports only those that its
+    branch removed, provided that it has a merge base.
+    """
     workspace = open_workspace()
     if base is None:
         return _plan_commit(workspace, commit, selection)
     merge_base = fetch_merge_base(SourceRemote(workspace).refs, commit, base.tip)
     if merge_base == base.tip:
+        # The commit already contains the base.
         return _plan_commit(workspace, commit, selection, since=None if base.is_pushed else merge_base)
     if base.is_pushed:
         # Git accepts this push only with --force, which discards the base's commits instead of merging them.
@@ -145,10 +162,12 @@ def _plan_against(open_workspace: _Open, commit: str, base: _Base | None, select
         reason = "they conflict, or Git is older than 2.38" if merge_base else "they have no common history"
         behind = _behind(f"Planned commit {commit[:12]} without merging {base.name}: {reason}.", base)
         return _plan_commit(workspace, commit, selection, since=merge_base, warnings=[behind])
+    # `_plan_merge` switches its workspace to the merge, and the fallback below needs the original one.
     merged = _plan_merge(open_workspace(), merge, base, selection)
     if _planned_environments(merged) == set(selection.names):
         return merged
-    # Removing a unit that the base has started to use makes the merge invalid, and is still a removal.
+    # Removing a unit that the base has started to use makes the merge invalid, and is still a removal. So fall back to
+    # the commit itself, if that yields a plan for an environment that the merge could not plan.
     behind = _behind(f"Planned commit {commit[:12]} without merging {base.name}: the merge has errors.", base)
     errors = [each for each in merged.report.all_diagnostics if each.severity is Severity.ERROR]
     unmerged = _plan_commit(workspace, commit, selection, since=merge_base, warnings=[*errors, behind])
@@ -172,8 +191,13 @@ def _plan_commit(
     since: str | None = None,
     warnings: Sequence[Diagnostic] = (),
 ) -> PushPlan:
-    """Plan a commit. With `since`, plan it as a squash onto that commit, and keep only the removals since then."""
+    """Plan a commit as if it were already on the deployed branch.
+
+    With `since`, report only the units that were removed after that commit. The commits in between then count as one,
+    because a squash merge would drop a `deletionPolicy` that only an intermediate commit declares.
+    """
     report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=Proposal(commit, base=since))))
+    # An environment may deploy another commit, such as a promoted one. Its section is not filtered.
     sections = tuple(
         _with_own_removals(workspace, section, since) if since and section.source == commit else section
         for section in report.environments
@@ -213,7 +237,7 @@ def _with_own_removals(workspace: Workspace, section: EnvironmentReport, since: 
 
 
 def _planned_environments(planned: PushPlan) -> set[str]:
-    """Return the environments that have a plan."""
+    """Return the environments that have a plan. The section of one that failed has no source commit."""
     return {section.environment for section in planned.report.environments if section.source}
 
 

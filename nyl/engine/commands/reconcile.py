@@ -1,9 +1,11 @@
 """`nyl reconcile`: execute the missing or outdated units of each selected environment and record the results.
 
-Unit names in options are checked for all environments before the first one runs, so that a typo changes nothing.
-The fetch that confirms one lease reads all selected environments, so that those without work need no lease.
+`reconcile` first checks the unit names in its options for all environments, so that a typo changes nothing.
+`_Reconciler` then runs the environments in order, and `reconcile_run.py` reconciles each one.
 
-This module puts the environments in order. `reconcile_run.py` reconciles each one.
+Suppose that `network`, `dev` and `prod` are selected, and only `prod` has changes. The run of `network` takes its lease
+and fetches all three states (`_states_to_fetch_along`). They show that `dev` has no work, so it is reported without
+taking its lease (`ReconcileRun.idle_report`).
 """
 
 from collections.abc import Mapping
@@ -55,6 +57,8 @@ def reconcile(
     before the first run.
     """
     identity = commit_identity(workspace, request.author)
+    # Each run checks its source commit again after it has fetched the state. In a shallow clone, the first check may
+    # therefore guess the default branch.
     workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
     options = _environment_options(invocation, request, identity, lookup)
@@ -75,11 +79,14 @@ def _environment_options(
     plans = {}
     if request.plan:
         plans = read_plan_file(request.plan, project_digest(workspace), order)
+    # --shown passes earlier plans, such as that of a pull request, and the run destroys only what they list. Such a
+    # plan marks an environment as unattended if no person saw it.
     shown = None
     if request.shown:
         shown = read_shown_files(request.shown)
         plans = {name: replace(plan, is_unattended=name in shown.unattended) for name, plan in plans.items()}
     choice = request.approval
+    # The variable lists the units whose approved digest CI copied from a plan.
     copied_by_ci = workspace.environ.get(COPIED_DIGESTS, "")
     approvals = approvals_by_environment(choice.units, order, everything=choice.everything, copied=copied_by_ci)
     for name in order:
@@ -125,19 +132,23 @@ class _Reconciler:
         self._options = options
         self._on_lease = on_lease
         self._handover = Handover()
+        """Shared by all runs. The one that releases its lease calls `prepare_next`, which is set to `_next_lease`."""
         self._preceding: dict[str, UpstreamOutcome] = {}
+        """Which units of each finished environment block their consumers. A prepared run sees later updates too."""
         self._completed: dict[str, EnvironmentReport] = {}
-        """The sections of the runs that recorded their results."""
+        """The reports of the runs that recorded their results."""
         self._running: reconcile_run.ReconcileRun | None = None
+        """The run in progress, whose results `_next_lease` reads."""
         self._upcoming: reconcile_run.ReconcileRun | NylError | None = None
         """The next environment's run, or the error from preparing it, if `_next_lease` has prepared it."""
 
     def run_all(self, request: ReconcileRequest) -> tuple[EnvironmentReport, ...]:
-        """Reconcile every environment, then finish the teardowns that waited for another one."""
+        """Reconcile every environment. A second pass finishes the teardowns that waited for another environment."""
         order = self._invocation.order
         if len(order) == 1:
             return (self.run(order[0], request),)
         sections = {}
+        # The first pass omits --allow-dependents, which would tear down a producer before its consumers have run.
         first_request = first_pass(request)
         try:
             for name, following in zip_longest(order, order[1:]):
@@ -156,9 +167,10 @@ class _Reconciler:
         is_teardown_pass = name in self._completed
         try:
             if is_teardown_pass:
-                # A pass that only finishes teardowns must not switch to a version whose units have not run.
+                # This pass executes no units, so it must not switch to a newly promoted version.
                 run, report = self._attempt(name, request)
             else:
+                # If another version was promoted before the run got its lease, this tries again with that version.
                 run, report = self._invocation.with_latest_promotion(name, partial(self._attempt, name, request))
         except UnconfirmedPause as error:
             self._record_failure(name, error)
@@ -174,6 +186,7 @@ class _Reconciler:
         return report
 
     def _attempt(self, name: str, request: ReconcileRequest) -> tuple[reconcile_run.ReconcileRun, EnvironmentReport]:
+        """Run an environment once. If `_upcoming` is set, the previous run has prepared it for this environment."""
         upcoming = self._upcoming
         self._upcoming = None
         if self._invocation.workspace.cancelled():
@@ -182,9 +195,11 @@ class _Reconciler:
             raise upcoming
         run = upcoming or self._prepare(name, request)
         self._running = run
-        # For a single environment, resolving twice would slow every change and save two round trips at most.
+        # A single environment skips `idle_report`. Resolving twice would slow every change, and save two round trips
+        # at most.
         if len(self._invocation.order) == 1:
             return run, run.report()
+        # `idle_report` resolves the units without the lease, and has a report only if the run would write nothing.
         if run.idle_report is not None:
             return run, run.idle_report
         return run, run.report(self._states_to_fetch_along(name))
@@ -208,7 +223,7 @@ class _Reconciler:
     def _record_failure(self, name: str, error: NylError) -> None:
         """Block the consumers of a failed environment."""
         self._preceding[name] = UpstreamOutcome.failed(name, error)
-        # The next run's report assumed that this run succeeds, so it could call a blocked consumer current.
+        # The next run's `idle_report` assumed that this run succeeds, so it could call a blocked consumer current.
         if isinstance(self._upcoming, reconcile_run.ReconcileRun) and self._upcoming.idle_report:
             self._upcoming = None
 
@@ -216,6 +231,7 @@ class _Reconciler:
         """Block the consumers of the units that a run left without a usable receipt."""
         reasons: dict[str, str] = {}
         for row in run.verdicts:
+            # A readable unit has a current receipt, whatever its result in this run.
             if row.verdict in _NON_BLOCKING or row.unit in run.readable:
                 continue
             separator = ": " if row.detail else ""
@@ -267,5 +283,6 @@ class _Reconciler:
             return None
 
 
-# The released `ReconcileRun` takes other arguments, so this module must not import the current one under that name.
+# An earlier release of nyl defined `ReconcileRun` here, with other arguments. This call keeps such names importable, so
+# the module must not import the current class under that name.
 offer_released_names(__name__)
