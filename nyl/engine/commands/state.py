@@ -1,4 +1,10 @@
-"""`nyl state`: initialize, inspect and delete an environment's state, and forget its units."""
+"""`nyl state`: initialize, inspect and delete an environment's state, and forget its units.
+
+Each subcommand has its own entry point. For example, `nyl state forget --unit db` calls `forget`, in which `operate`
+takes the lease and commits the `StateChange` that `forget_change` returns. The resources of `db` remain.
+
+An *evidence* ref keeps a dead run's late result for an uncertain unit. A change lists the ones to delete in `consumes`.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -94,6 +100,7 @@ def initialize_states(workspace: Workspace, selection: Selection, author: Identi
     request = _init_request(workspace, author)
     sections = tuple(_initialize_if_missing(workspace, environment.name, request) for environment in selected)
     created = [section.environment for section in sections if section.written]
+    # A section has no `desired` commit if its environment had an error.
     existing = [section.environment for section in sections if section.desired and not section.written]
     details = {"initialized": created, "alreadyInitialized": existing}
     return Report(ReportKind.OPERATION, sections, operation="state-init", details=details)
@@ -149,6 +156,7 @@ def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
 
     Raises NYL-STATE-IN-USE if an incarnation remains, and the errors of `operate`.
     """
+    # Reject a preview or an unknown environment. With `for_deletion`, the error suggests no other one to delete.
     with for_deletion(operation.environment, "delete its state"):
         declared_environment(workspace, operation.environment)
     return operate(workspace, operation, lambda snapshot, _actor: _deletion_change(snapshot))
@@ -163,6 +171,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     with for_deletion(operation.environment, "delete its state"):
         identity = commit_identity(workspace, operation.author)
         store = state_of(workspace, operation.environment)
+    # Both calls are only checks. The first rejects a preview, and the second a dead run that is not imported yet.
     declared_environment(workspace, operation.environment)
     imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
     request = TeardownRequest(
@@ -181,7 +190,8 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
         diagnostics = (*section.diagnostics, *error.diagnostics)
         return _incomplete_deletion(operation, replace(section, diagnostics=diagnostics))
-    # The holds of an earlier attempt were deleted with the state.
+    # An earlier attempt leaves holds on the units that it tore down. Those were deleted with the state, so omit their
+    # warnings.
     warnings = (each for each in section.diagnostics if each.code is not Code.UNIT_HELD)
     ended = replace(report.environments[0], diagnostics=(*warnings, *report.environments[0].diagnostics))
     return replace(report, environments=(ended,))
@@ -200,11 +210,12 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
         if document is None:
             raise no_such_unit(snapshot.environment, unit, snapshot.desired)
         obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None)
+        # An active unit can be forgotten after all if it cannot have resources, as after a failure before any effect.
         is_active = document.lifecycle is LifecycleState.ACTIVE and document.unit.uid is not None
         is_active_without_resources = is_active and not may_exist(document, snapshot.observed.get(unit))
         if obstacle is not None and not is_active_without_resources:
             raise _unit_in_use(snapshot.environment, unit, *obstacle)
-    deleted = dict.fromkeys(units)
+    deleted = dict.fromkeys(units)  # in a transition, None deletes a document
     results = {unit: {"result": "forgotten", "uid": snapshot.desired[unit].unit.uid} for unit in units}
     with_resources = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
     return StateChange(
@@ -221,7 +232,7 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
 
 
 def _init_request(workspace: Workspace, author: Identity | None) -> "InitRequest":
-    from nyl.state.init import InitRequest
+    from nyl.state.init import InitRequest  # imported here to keep start-up fast
 
     return InitRequest(commit_identity(workspace, author), runner_name(workspace.environ), nyl.__version__)
 
@@ -245,6 +256,8 @@ def _initialize_if_missing(workspace: Workspace, name: str, request: "InitReques
 
 def _init_report(name: str, store: StateStore, record: StateRecord) -> Report:
     snapshot = store.read()
+    # A run with the same branches and directory as the new state belongs to an earlier state. Warn once, because that
+    # state's units may run again.
     location = stored_location(store.refs.location)
     run_refs = {**snapshot.runs, **snapshot.evidence}
     earlier_runs = [run for run, ref in run_refs.items() if ref.record.location == location]
@@ -304,7 +317,7 @@ def _without_claims(snapshot: StateSnapshot, units: Sequence[str]) -> StateChang
 
 
 def _check_deletable(teardowns: Teardowns) -> None:
-    """Raise an error for each unit that is held, excluded, without its driver, or retained for another environment."""
+    """Raise an error for each unit that would keep the state from being deleted, before any teardown starts."""
     ledger = teardowns.ledger
     environment = ledger.snapshot.environment
     recorded = ledger.recorded
@@ -313,12 +326,14 @@ def _check_deletable(teardowns: Teardowns) -> None:
         # `nyl teardown --all` holds the units that it has torn down, and those have no incarnation.
         if document.unit.uid is not None and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
+    # A retained unit stays in the state so that its producers, `decision.others`, are not torn down.
     for unit, decision in teardowns.decide().items():
         if decision.status is not TeardownStatus.HAS_PRODUCERS:
             continue
         producers_elsewhere = [name for name in decision.others if name not in recorded]
         if producers_elsewhere:
             problems.add(_retained_error(environment, unit, producers_elsewhere))
+    # `decide` has also recorded the units that Terragrunt excludes or whose driver is missing.
     for unit, error in teardowns.record.errors.items():
         problems.add(error.about(environment=environment, unit=unit))
     problems.raise_any()
@@ -357,7 +372,7 @@ def _deletion_change(snapshot: StateSnapshot) -> StateChange:
         DraftTransition(
             summary={"deleted": {"environment": snapshot.environment, "unitsWithoutIncarnation": dropped}},
             consumes=Consumption(evidence=frozenset(snapshot.evidence)),
-            ends=True,
+            ends=True,  # deletes all of the state's files
         ),
         details={"history": "kept on the state refs"},
     )
@@ -385,7 +400,7 @@ def _in_use(snapshot: StateSnapshot, left: list[str]) -> NylError:
 
 
 def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tuple[str, str] | None:
-    """Return why a unit cannot be forgotten and a fix with `{e}` and `{u}` placeholders, or None."""
+    """Return why a unit cannot be forgotten and how to fix that, or None."""
     environment = document.unit.environment
     unit = document.unit.name
     match document.lifecycle:
@@ -397,7 +412,8 @@ def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tupl
             )
         case LifecycleState.DELETING:
             deletion = document.deletion
-            # A preview's removal would otherwise retry a teardown that cannot succeed forever.
+            # In a preview, even a started teardown can be forgotten. If it cannot succeed, the preview's removal would
+            # otherwise retry it forever.
             if is_preview or deletion is None or deletion.teardown is TeardownProgress.PENDING:
                 return None
             return (

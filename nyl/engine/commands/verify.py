@@ -1,4 +1,14 @@
-"""`nyl verify`: check deployed units for drift. The lease is taken only to write new findings."""
+"""`nyl verify`: check deployed units for drift, and record new findings in the state.
+
+For example, someone resizes a database manually. The driver of `db` *checks* the unit, and returns an *outcome* with
+the difference. The unit's *finding* is then `drifted`, rather than `clean`, `unverified` or `error`. It is the
+`verdict` of the unit's report, and is stored as an *observation*, from which a reconcile knows to repair the unit.
+
+`verify` runs `_Verification.report` for each environment. The checks run without the lease, and `_write` takes it if
+their findings differ from the stored ones. `verify_reports.py` builds the observations and the messages.
+
+A `Job` is a generator that waits for its checks with `yield from`, so that other environments can proceed meanwhile.
+"""
 
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -68,6 +78,7 @@ class _Results(Struct, frozen=True):
     units: tuple[UnitReport, ...]
     checks: tuple[ReceiptVerification, ...]
     recorded: Mapping[str, RecordedUnit]
+    """The deployed spec, driver and files of each checked unit."""
     diagnostics: tuple[Diagnostic, ...]
     attestations: tuple[AttestationReport, ...] = ()
     """The environment's attestations."""
@@ -75,7 +86,11 @@ class _Results(Struct, frozen=True):
     """The recorded drift of the units that could not be checked."""
 
     def with_state(self, snapshot: StateSnapshot) -> "_Results":
-        """Add the attestations, failed checks and drift that remain once the results are recorded in `snapshot`."""
+        """Add the attestations and drift that remain once the results are recorded in `snapshot`.
+
+        A unit that could not be checked also keeps its `failed_checks`, the health checks that failed earlier.
+        """
+        # `after` is never written, so its observations need no run ID.
         observed = {check.unit: found for check in self.checks if (found := to_observations(check, run=""))}
         after = replace(
             snapshot,
@@ -129,7 +144,8 @@ class _Verification:
     def report(self) -> Job[EnvironmentReport]:
         """Run the drivers' checks and write new findings. Raises NYL-RUN-CANCELLED without writing.
 
-        No check runs while a dead run is unimported, because its finding could not be recorded.
+        No check runs while a dead run is unimported, because its finding could not be recorded. In that case only,
+        `imported_state` requests the lease, which waits for another command's import or raises an error.
         """
         take_lease = partial(self._transaction.take, progress=None)
         snapshot = imported_state(self._store, self._workspace.clock.now(), take_lease)
@@ -145,6 +161,7 @@ class _Verification:
                 write_errors = error.about(environment=self._name).diagnostics
         environment = self._workspace.worktree.environments[self._name]
         problems = (*results.diagnostics, *self._diagnostics(results, snapshot), *write_errors)
+        # If --source chose the deployed commit, as for a rollback or a hotfix, the suggested commands must keep it.
         diagnostics = (keeping_version(each, environment, snapshot.override, snapshot.desired) for each in problems)
         written: frozenset[str] = frozenset({"observed"} if landed.observed else ())
         report = EnvironmentReport(
@@ -202,12 +219,14 @@ class _Verification:
     def _call_drivers(
         self, read: Mapping[str, RecordedUnit], snapshot: StateSnapshot
     ) -> Job[tuple[tuple[ReceiptVerification, ...], tuple[Diagnostic, ...]]]:
+        """Check the units in parallel. Return the checks, and the executor's warnings."""
         if not read:
             return (), ()
         receipts = {name: self._receipt(snapshot, name) for name in read}
         with open_executor(self._invocation, self._recorded) as executor:
             outcomes = yield from _verify_each(executor, read, receipts)
-            # An upgrade must not schedule a repair, so drift counts only if it occurs with the earlier files too.
+            # A newer nyl can give a unit other file contents than those that it was deployed with. That must not cause
+            # a repair, so drift counts only if it also occurs with the old files.
             to_repeat = _drifted_with_old_checkouts(read, outcomes, snapshot)
             repeated = yield from _verify_each(replace(executor, warnings=[]), to_repeat, receipts)
         for name, outcome in repeated.items():
@@ -226,7 +245,10 @@ class _Verification:
         return tuple(checks), tuple(executor.warnings)
 
     def _needs_withheld_credentials(self, recorded: RecordedUnit, outcome: VerifyOutcome) -> bool:
-        """Return whether a check failed for lack of credentials, and CI withholds all that are known to be missing."""
+        """Return whether a check failed for lack of credentials that CI deliberately does not pass to this job.
+
+        The Action lists those variables in `WITHHELD_VARIABLES`. If any other is missing, the failure is an error.
+        """
         environ = self._workspace.environ
         unit = recorded.unit
         lacks_credentials = isinstance(outcome, Failed) and outcome.category is FailureCategory.CREDENTIALS
@@ -244,6 +266,7 @@ class _Verification:
         receipt = observed.receipt
         assert receipt is not None
         artifacts = {key: artifact(snapshot, name, key) for key in receipt.artifacts}
+        # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have one that its spec does not allow.
         allows_empty = predates_empty_secret_check(snapshot.desired[name], observed)
         return ReceiptFacts(
             receipt.outputs,
@@ -331,6 +354,8 @@ class _Verification:
 def _verify_each(
     executor: UnitExecutor, units: Mapping[str, RecordedUnit], receipts: Mapping[str, ReceiptFacts]
 ) -> Job[dict[str, VerifyOutcome]]:
+    """Run each unit's check in parallel. `in_parallel` passes each task its own copy of the executor."""
+
     def task(name: str, unit_executor: UnitExecutor) -> Callable[[], VerifyOutcome]:
         return partial(unit_executor.verify, units[name], receipts[name])
 
@@ -340,6 +365,10 @@ def _verify_each(
 def _drifted_with_old_checkouts(
     units: Mapping[str, RecordedUnit], outcomes: Mapping[str, VerifyOutcome], snapshot: StateSnapshot
 ) -> dict[str, RecordedUnit]:
+    """Return the drifted units that nyl 0.2.0 or earlier deployed, each with the checkout that it had then.
+
+    Such a checkout could lack a .gitattributes file, so that its files differed from those of a clone.
+    """
     found: dict[str, RecordedUnit] = {}
     for name, outcome in outcomes.items():
         has_drifted = isinstance(outcome, Verified) and outcome.drifted

@@ -1,6 +1,14 @@
-"""Derive observations and reports from verification results.
+"""Turn the results of `nyl verify` into state changes and messages. See docs/operations/drift.md.
 
-See docs/operations/drift.md.
+For example, the driver of `db` reports a resized database. `verify.py` creates a `ReceiptVerification` for that, which
+parameters call a `look` or a `check`. Three things are derived from it:
+
+* A `UnitReport`, or `row`, whose verdict is the *finding* `drifted`. The others are `clean`, `unverified` and `error`.
+* *Observations*, the documents that store the unit's drift and health in the state. `to_observations` builds them, and
+  `changed_observations` selects those to write.
+* A warning from `verify_drift_warning`, which explains how the unit will be repaired.
+
+`failed_checks` are unrelated to a failed verification. They are the unit's own health checks, and cause only warnings.
 """
 
 from collections import Counter
@@ -53,7 +61,10 @@ class ReceiptVerification(Struct, frozen=True):
     outcome: VerifyOutcome
     at: Instant
     upstream: Mapping[str, str] = {}
-    """The runs that had last executed the unit and its dependencies, if it declares attestations."""
+    """`environment/unit` -> the run that had last executed it, for this unit and its dependencies.
+
+    It is empty unless the unit declares attestations.
+    """
     is_withheld: bool = False
     """Whether it failed for lack of credentials that CI withholds from this job."""
 
@@ -70,7 +81,7 @@ class ReceiptVerification(Struct, frozen=True):
 
     @property
     def revoked(self) -> tuple[str, ...]:
-        """The driver's attestations whose pass it revoked."""
+        """The attestations whose pass the driver revoked, except external ones, which `nyl attest` records."""
         revoked = self.outcome.revoked if isinstance(self.outcome, Verified) else ()
         return tuple(name for name in declared_names(self.document.spec, external=False) if name in revoked)
 
@@ -109,11 +120,13 @@ class DriftedUnit(Struct, frozen=True):
     safe: bool
     """Whether running it again is safe."""
     repair: DriftRepair
+    """The environment's `driftRepair` setting."""
     policy: ApprovalPolicy | None = None
     """The effective approval policy."""
     repaired: bool = False
-    """Whether `nyl exec` changed it. If so, it runs once approved, regardless of `repair`."""
+    """Whether `nyl exec` changed it since it last ran. If so, it runs once approved, regardless of `repair`."""
     has_plan: bool = False
+    """Whether its driver reports a change digest, with which a person can approve the plan."""
 
     @property
     def needs_approval(self) -> bool:
@@ -150,6 +163,7 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
     found = {ObservationType.DRIFT: observation(ObservationType.DRIFT, status, outcome.detail, checks)}
     if outcome.health is not None:
         found[ObservationType.HEALTH] = observation(ObservationType.HEALTH, outcome.health, "", {})
+    # `changed_attestations` stores declared attestations. If the unit declares none, the data is only for display.
     if outcome.attestations and not declared_names(look.document.spec):
         found[ObservationType.ATTESTATIONS] = observation(
             ObservationType.ATTESTATIONS, "reported", "", dict(outcome.attestations)
@@ -160,11 +174,11 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
 def changed_observations(
     found: Mapping[ObservationType, Observation], known: Mapping[ObservationType, Observation]
 ) -> dict[ObservationType, Observation | None]:
-    """Return the observations that differ from the recorded ones, ignoring run and time.
+    """Return the `found` observations that differ from the `known` ones, ignoring run and time.
 
-    None deletes one that is no longer reported. A failed verification finds none and deletes none.
+    A known type that was not found maps to None, which deletes it.
     """
-    if not found:
+    if not found:  # the verification failed, so the stored observations remain
         return {}
     changed = {kind: new for kind, new in found.items() if kind not in known or _content(known[kind]) != _content(new)}
     deleted = dict.fromkeys(known.keys() - found.keys())
@@ -177,8 +191,10 @@ def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateS
     for check in checks:
         subject = Subject(check.document.unit.uid, check.receipt.execution_key, check.receipt.run)
         results = driver_results(check.attestations, check.at)
+        # This is None unless the stored attestations describe the verified receipt.
         stored = document_for(snapshot.attestations.get(check.unit), subject)
         unrevoked = _without_passes(stored, check.revoked) if stored else None
+        # `merge_results` returns None if the results add nothing.
         document = merge_results(unrevoked, subject, results) or unrevoked
         if document is not None and document != stored:
             changed[check.unit] = document
@@ -237,7 +253,7 @@ def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnos
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(row.failed_checks.items()):
         endings = [f": {' '.join(text.split())}" for text in texts]
-        if not endings:
+        if not endings:  # for example, `with_recorded_checks` has only the names
             endings = [suffix]
         for ending in endings:
             message = f"`{name}` of unit {row.unit} failed{ending}"
@@ -287,7 +303,7 @@ def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
 
 
 def with_pause(section: EnvironmentReport, environment: Environment, pause: Pause) -> EnvironmentReport:
-    """Add the alert of a paused environment."""
+    """Add the warning that the environment is paused."""
     name = section.environment
     fix = resume_step(environment)
     if pause.current_commit is not None:
@@ -323,6 +339,7 @@ def verify_withheld(environment: str, unit: str, why: str) -> Diagnostic:
 
 
 def _is_still_valid(look: ReceiptVerification, snapshot: StateSnapshot) -> bool:
+    """Return whether the receipt is unchanged and, if attestations were reported, no dependency has run since."""
     if not is_receipt_unchanged(look, snapshot.desired.get(look.unit), snapshot.observed.get(look.unit)):
         return False
     if not look.attestations:
@@ -383,11 +400,13 @@ def _next_action(drifted: DriftedUnit) -> str:
 
 
 def _drift_fix(drifted: DriftedUnit) -> str:
+    """Explain how to keep a manual change, and how to discard it."""
     environment = drifted.environment
     unit = drifted.document.unit.name
     if drifted.document.lifecycle is LifecycleState.HELD:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
+    # The options that a reconcile needs in order to repair the unit. `execution_step` turns them into a command.
     required = GrantedOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
@@ -397,7 +416,9 @@ def _drift_fix(drifted: DriftedUnit) -> str:
     repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=required))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
     or_discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", repair_step)
-    if drifted.repair is DriftRepair.MANUAL:  # no unrelated commit repairs it, and a hold would stop the later stages
+    # Suggest no hold here: no unrelated commit repairs the unit, and a hold would stop the environments that CI deploys
+    # after this one.
+    if drifted.repair is DriftRepair.MANUAL:
         return Sentence(_KEEP_CHANGE, or_discard)
     hold = command("hold", environment, unit=unit, reason=REASON)
     finish = "; after that merge, resume the unit, check its plan and deploy it"
