@@ -27,7 +27,7 @@ MAIN = ""
 """Identifies the source commit. Other sources are identified by the pointers of their fields."""
 
 _WILDCARDS = frozenset("*?[")
-_ESCAPE = "\\"
+_GLOB_SYNTAX = _WILDCARDS | {"\\"}
 _BRACKET = re.compile(r"(?<!\\)((?:\\\\)*)\[")
 """Matches an opening bracket that is not escaped."""
 _MAX_ALTERNATIVES = 1000
@@ -92,23 +92,26 @@ class Content(Struct, frozen=True):
         selects the whole submodule if `submodules` is set, and is an error otherwise.
         """
         paths: set[str] = set()
-        for pattern in self._patterns(glob):
-            self._reject_links(glob, pattern, submodules)
-            paths.update(self._candidates_or_submodules(pattern) if submodules else self._candidates(pattern))
+        for pattern in self._expand_braces(glob):
+            self._check_segments(glob, pattern, submodules)
+            paths.update(self._paths_or_submodules(pattern) if submodules else self._matching_paths(pattern))
         if not paths:
             raise _input_error(
                 f"No files in {self.description} match {glob}.",
                 f"correct the path, or commit the missing files; {IF_DELETED}",
             )
-        return tuple(self._matched(path, glob, submodules) for path in sorted(paths))
+        return tuple(self._matched_file(path, glob, submodules) for path in sorted(paths))
 
     def excluded_by(self, glob: str) -> frozenset[str] | None:
         """Return the paths that a `!` glob excludes, or None for other globs, including names that start with `!`."""
-        if not glob.startswith("!") or glob == "!" or any(self._candidates(self.rooted(glob))):
+        if not glob.startswith("!") or glob == "!" or any(self._matching_paths(self.rooted(glob))):
             return None
-        patterns = self._patterns(glob[1:])
-        whole = {pattern.removesuffix("/**") for pattern in patterns}.intersection(self.entries.submodules)
-        return frozenset(whole).union(*map(self._candidates, patterns))
+        patterns = self._expand_braces(glob[1:])
+        directories = {pattern.removesuffix("/**") for pattern in patterns}
+        excluded = directories.intersection(self.entries.submodules)
+        for pattern in patterns:
+            excluded.update(self._matching_paths(pattern))
+        return frozenset(excluded)
 
     def selected_paths(self, globs: Iterable[str]) -> set[str]:
         """Return the files and submodules that a list of globs selects, without checking them."""
@@ -116,28 +119,30 @@ class Content(Struct, frozen=True):
         for glob in globs:
             excluded = self.excluded_by(glob)
             if excluded is None:
-                selected.update(*map(self._candidates_or_submodules, self._patterns(glob)))
+                selected.update(*map(self._paths_or_submodules, self._expand_braces(glob)))
             else:
                 selected -= excluded
         return selected
 
     def match_through_symlinks(self, glob: str, tree: SourceTree, submodules: bool = False) -> tuple[MatchedFile, ...]:
         """Like `match`, but follows and includes the symlinks that precede the first wildcard."""
-        parts = self.rooted(glob).split("/")
-        fixed = list(takewhile(_WILDCARDS.isdisjoint, parts))
-        resolved = tree.resolve("/".join(fixed))
+        segments = self.rooted(glob).split("/")
+        literal_segments = list(takewhile(_WILDCARDS.isdisjoint, segments))
+        resolved = tree.resolve("/".join(literal_segments))
         if resolved.path is None or not resolved.symlinks:
             return self.match(glob, submodules=submodules)
-        target = "/".join(("", literal_glob(resolved.path), *parts[len(fixed) :]))
-        return (*map(self.file, resolved.symlinks), *self.match(target, submodules=submodules))
+        remaining_segments = segments[len(literal_segments) :]
+        glob_from_root = "/" + "/".join((literal_glob(resolved.path), *remaining_segments))
+        return (*map(self.file, resolved.symlinks), *self.match(glob_from_root, submodules=submodules))
 
     def file(self, path: str, submodules: bool = False) -> MatchedFile:
         """Return an existing file by its path from the root. Raises NYL-SOURCE-INPUT like `match`."""
-        return self._matched(path, path, submodules)
+        return self._matched_file(path, glob=path, submodules=submodules)
 
     def reached_submodules(self, glob: str) -> tuple[str, ...]:
         """Return the submodules that could contain matches for a glob."""
-        return tuple(sorted({path for pattern in self._patterns(glob) for path in self._reached(pattern)}))
+        patterns = self._expand_braces(glob)
+        return tuple(sorted({path for pattern in patterns for path in self._submodules_reached_by(pattern)}))
 
     def below(
         self,
@@ -151,32 +156,32 @@ class Content(Struct, frozen=True):
         `prunes` selects the ignored directories that need not be listed.
         Raises NYL-SOURCE-INPUT if the directory is missing or passes through a symlink. Submodules are as in `match`.
         """
-        root = self.rooted(folder)
-        self._reject_links(folder, root, submodules)
+        directory = self.rooted(folder)
+        self._check_segments(folder, directory, submodules)
         for submodule in self.entries.submodules:
-            if f"{root}/".startswith(f"{submodule}/"):
-                return (self._matched(submodule, folder, submodules),)
-        if not any(self.entries.under(root)):
+            if f"{directory}/".startswith(f"{submodule}/"):
+                return (self._matched_file(submodule, folder, submodules),)
+        if not any(self.entries.under(directory)):
             raise _input_error(
                 f"Directory {folder} was not found in {self.description}.",
                 "correct the path, or commit the directory",
             )
-        prefix = f"{root}/" if root else ""
-        paths = self.entries.walk(root, prunes)
-        return tuple(self._matched(prefix + path, folder, submodules) for path in paths if not ignores(path))
+        prefix = f"{directory}/" if directory else ""
+        paths = self.entries.walk(directory, prunes)
+        return tuple(self._matched_file(prefix + path, folder, submodules) for path in paths if not ignores(path))
 
     def first_file(self, paths: Iterable[str]) -> MatchedFile | None:
         """Return the first file that exists. Raises NYL-SOURCE-INPUT for a symlink or submodule."""
         for path in paths:
             rooted_path = self.rooted(path)
             if self.entries.find(rooted_path) is not None:
-                self._reject_links(path, rooted_path)
-                return self._matched(rooted_path, path)
+                self._check_segments(path, rooted_path)
+                return self._matched_file(rooted_path, path)
         return None
 
-    def _patterns(self, glob: str) -> list[str]:
+    def _expand_braces(self, glob: str) -> list[str]:
         """Expand braces, unless the glob matches as written, as for a directory named `{a,b}`."""
-        if "{" not in glob or any(self._candidates(self.rooted(glob))):
+        if "{" not in glob or any(self._matching_paths(self.rooted(glob))):
             return [self.rooted(glob)]
         import bracex
 
@@ -187,33 +192,38 @@ class Content(Struct, frozen=True):
             raise _input_error(message, "use a wildcard instead of braces") from None
         return [self.rooted(alternative) for alternative in alternatives if alternative]
 
-    def _reached(self, pattern: str) -> list[str]:
+    def _submodules_reached_by(self, pattern: str) -> list[str]:
         return [path for path in self.entries.submodules if _may_match_inside(pattern.split("/"), path.split("/"))]
 
-    def _candidates_or_submodules(self, pattern: str) -> list[str]:
-        return list(self._candidates(pattern)) or self._reached(pattern)
+    def _paths_or_submodules(self, pattern: str) -> list[str]:
+        return list(self._matching_paths(pattern)) or self._submodules_reached_by(pattern)
 
-    def _candidates(self, pattern: str) -> Iterator[str]:
-        """Match a pattern. Brackets are literal in each segment that exists as written, as in `pages/[id]`."""
-        parts = pattern.split("/")
-        for index, part in enumerate(parts):
-            escaped = _BRACKET.sub(r"\1\\[", part)
-            if escaped != part and any(self._expand("/".join((*parts[:index], escaped)))):
-                parts[index] = escaped
-        return self._expand(pattern if pattern in self.entries else "/".join(parts))
+    def _matching_paths(self, pattern: str) -> Iterator[str]:
+        escaped = self._escape_literal_brackets(pattern)
+        is_file_path = pattern in self.entries
+        return self._search_listing(pattern if is_file_path else escaped)
 
-    def _expand(self, pattern: str) -> Iterator[str]:
-        prefix = "".join(takewhile(_WILDCARDS.union(_ESCAPE).isdisjoint, pattern))
+    def _escape_literal_brackets(self, pattern: str) -> str:
+        """Brackets are literal in each segment that exists as written, as in `pages/[id]`."""
+        segments: list[str] = []
+        for segment in pattern.split("/"):
+            escaped = _BRACKET.sub(r"\1\\[", segment)
+            is_literal = escaped != segment and any(self._search_listing("/".join((*segments, escaped))))
+            segments.append(escaped if is_literal else segment)
+        return "/".join(segments)
+
+    def _search_listing(self, pattern: str) -> Iterator[str]:
+        prefix = pattern.removesuffix("**")
         if pattern in self.entries:
             yield pattern
         elif _WILDCARDS.isdisjoint(pattern):
             yield from (path for path, _ in self.entries.under(pattern))
-        elif prefix.endswith("/") and pattern == f"{prefix}**":
+        elif pattern.endswith("/**") and _GLOB_SYNTAX.isdisjoint(prefix):
             yield from (path for path, _ in self.entries.starting_with(prefix))
         else:
             yield from self.entries.glob(pattern)
 
-    def _reject_links(self, glob: str, pattern: str, submodules: bool = False) -> None:
+    def _check_segments(self, glob: str, pattern: str, submodules: bool = False) -> None:
         if not self.entries.has_links:
             return
         parts = pattern.split("/")
@@ -227,7 +237,7 @@ class Content(Struct, frozen=True):
                     "use the path of the symlink's target",
                 )
 
-    def _matched(self, path: str, glob: str, submodules: bool = False) -> MatchedFile:
+    def _matched_file(self, path: str, glob: str, submodules: bool = False) -> MatchedFile:
         entry = self.entries[path]
         if entry.is_submodule and not submodules:
             raise _submodule_error(glob, path)
@@ -236,14 +246,16 @@ class Content(Struct, frozen=True):
                 f"The input path {glob} matches {_display_path(path)}, whose name is not UTF-8.",
                 "rename the file",
             )
-        inside = not self.folder or path.startswith(self.folder + "/")
-        name = path[len(self.folder) :].lstrip("/") if inside else "/" + path
+        is_in_folder = not self.folder or path.startswith(self.folder + "/")
+        name = path[len(self.folder) :].lstrip("/") if is_in_folder else "/" + path
         return MatchedFile(path, name, entry.oid, entry.is_executable, entry.is_symlink, entry.is_submodule)
 
 
 def _may_match_inside(pattern: Sequence[str], folder: Sequence[str]) -> bool:
-    if not folder or not pattern:
-        return bool(pattern)
+    if not pattern:
+        return False
+    if not folder:
+        return True
     if pattern[0] == "**":
         return _may_match_inside(pattern[1:], folder) or _may_match_inside(pattern, folder[1:])
     from pathspec import PathSpec

@@ -19,7 +19,7 @@ from nyl.project.loading.resource_files import SUFFIXES
 from nyl.project.resources import Environment
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
-_RESOURCE = re.compile(rb"\.nyl\\?/v\d")
+_NYL_API_VERSION = re.compile(rb"\.nyl\\?/v\d")
 _RECENT_CHANGES = 10
 _SMALLEST_DECLARATION = 64
 """In bytes. An envelope alone is longer."""
@@ -33,7 +33,7 @@ def unreadable_warnings(
     Submodules and symlinks are only reported with `root`, the working tree in which to inspect them.
     """
     for skipped in project.unreadable():
-        if _is_suspicious(skipped, project, root) and (environment is None or skipped.may_belong_to(environment)):
+        if _deserves_warning(skipped, project, root) and (environment is None or skipped.may_belong_to(environment)):
             name = environment.name if environment else None
             message = f"{skipped.location}: skipped because {skipped.problem}."
             yield Diagnostic(skipped.code, message, skipped.fix, Severity.WARNING, name, location=skipped.location)
@@ -53,8 +53,11 @@ def documents_behind(link: Unreadable, project: Project, root: Path) -> tuple[Un
     if link.location.file.endswith(SUFFIXES):
         files.append(target)
     with suppress(OSError):
-        unread = (file for file in files if file.is_file() and not project.reads(file.relative_to(root).as_posix()))
-        return tuple(doc for file in unread for doc in skipped_documents(file.read_bytes(), file.name, frozenset()))
+        documents: list[Unreadable] = []
+        for file in files:
+            if file.is_file() and not project.reads(file.relative_to(root).as_posix()):
+                documents += skipped_documents(file.read_bytes(), file.name, groups=frozenset())
+        return tuple(documents)
     return None
 
 
@@ -69,12 +72,12 @@ def filter_warnings(workspace: Workspace, commit: str | None) -> Iterator[Diagno
         return
 
     files = CommitFiles(workspace, commit)
-    hidden = dict[str, list[str]]()
+    paths_by_filter = dict[str, list[str]]()
     reported = {skipped.location.file for skipped in project.unreadable()}
     for file, name in filters.items():
         if file not in reported and files.may_hide_declarations(file):
-            hidden.setdefault(name, []).append(file)
-    for name, paths in hidden.items():
+            paths_by_filter.setdefault(name, []).append(file)
+    for name, paths in paths_by_filter.items():
         first = _filtered_file(paths[0], name)
         others = f" The same applies to {enumerated(paths[1:])}." if paths[1:] else ""
         message = f"{first.location}: nyl cannot read declarations in this file because {first.problem}.{others}"
@@ -113,9 +116,9 @@ class CommitFiles:
         link = next((link for link in self.links if link.covers(file)), None)
         if link is not None or not self.project.reads(file):
             return link
-        if encoded := self._encoded(file):
+        if encoded := self._unreadable_if_encoded(file):
             return encoded
-        problem = syntax_problem(self._read(file), before._read(file))
+        problem = syntax_problem(self._stored_bytes(file), before._stored_bytes(file))
         return _unreadable_content(file, problem) if problem else None
 
     def encoded_since(self, before: "CommitFiles | None", kind: str, name: str) -> Iterator[Unreadable]:
@@ -124,12 +127,15 @@ class CommitFiles:
 
         for file in self.project.files:
             previous = before.listing.find(file) if before else None
-            if previous == self.listing[file] or (encoded := self._encoded(file)) is None:
+            if previous == self.listing[file]:
                 continue
-            if (text := self._decoded.get(file)) is not None:
+            encoded = self._unreadable_if_encoded(file)
+            if encoded is None:
+                continue
+            if (text := self._decoded_texts.get(file)) is not None:
                 is_possible = _mentions(text, kind, name)
-            elif before and before.project.reads(file) and before._encoded(file):
-                growth = content_size(self._read(file)) - content_size(before._read(file))
+            elif before and before.project.reads(file) and before._unreadable_if_encoded(file):
+                growth = content_size(self._stored_bytes(file)) - content_size(before._stored_bytes(file))
                 is_possible = growth >= _SMALLEST_DECLARATION
             else:
                 is_possible = True
@@ -138,7 +144,7 @@ class CommitFiles:
 
     def filtered_declarations(self, kind: str, name: str) -> Iterator[Unreadable]:
         """Yield the filtered files whose checked-out content appears to declare a resource."""
-        for file, text in self._decoded.items():
+        for file, text in self._decoded_texts.items():
             if _mentions(text, kind, name):
                 yield _filtered_file(file, self.filters[file])
 
@@ -146,7 +152,8 @@ class CommitFiles:
         """Return the unreadable file that declared an Environment, as far as the local history shows."""
         if found := next(self.filtered_declarations("Environment", name), None):
             return found
-        paths = [*filter(self._encoded, self.project.files), *(link.location.file for link in self.links)]
+        encoded_files = [file for file in self.project.files if self._unreadable_if_encoded(file)]
+        paths = [*encoded_files, *(link.location.file for link in self.links)]
         for commit in commits_before_changes(self._workspace.repository, self.commit, paths, _RECENT_CHANGES):
             before = CommitFiles(self._workspace, commit)
             if environment := before.project.environments.get(name):
@@ -156,40 +163,44 @@ class CommitFiles:
     def namesakes(self, file: str) -> set[str]:
         """Return the encoded files that have the same name as `file`, in any directory."""
         name = posixpath.basename(file)
-        return {other for other in self.project.files if posixpath.basename(other) == name and self._encoded(other)}
+        same_name = (other for other in self.project.files if posixpath.basename(other) == name)
+        return {other for other in same_name if self._unreadable_if_encoded(other)}
 
     def may_hide_declarations(self, file: str) -> bool:
         """Return whether a filtered file may contain resources that its stored content does not show."""
-        if _RESOURCE.search(self._read(file)):
+        if _NYL_API_VERSION.search(self._stored_bytes(file)):
             return False
-        text = self._decoded.get(file)
-        return not file.endswith(".json") if text is None else _RESOURCE.search(text) is not None
+        text = self._decoded_texts.get(file)
+        if text is not None:
+            return _NYL_API_VERSION.search(text) is not None
+        return not file.endswith(".json")
 
     @cached_property
-    def _decoded(self) -> Mapping[str, bytes]:
+    def _decoded_texts(self) -> Mapping[str, bytes]:
         """The filtered files that the working tree has in decoded form, as after `git-crypt unlock`."""
         from nyl.project.parsing.envelope_scan import encoding_problem
 
         workspace = self._workspace
         texts = {}
         for file in self.filters:
-            checked_out = workspace.worktree_files.entry(file)
-            if checked_out == self.listing[file]:
-                with suppress(OSError):
-                    text = (workspace.root / file).read_bytes()
-                    if text.splitlines() != self._read(file).splitlines() and encoding_problem(text) is None:
-                        texts[file] = text
+            if workspace.worktree_files.entry(file) != self.listing[file]:
+                continue
+            with suppress(OSError):
+                text = (workspace.root / file).read_bytes()
+                is_converted = text.splitlines() != self._stored_bytes(file).splitlines()
+                if is_converted and encoding_problem(text) is None:
+                    texts[file] = text
         return texts
 
-    def _encoded(self, file: str) -> Unreadable | None:
+    def _unreadable_if_encoded(self, file: str) -> Unreadable | None:
         from nyl.project.parsing.envelope_scan import encoding_problem
 
         if file in self.filters:
             return _filtered_file(file, self.filters[file])
-        problem = encoding_problem(self._read(file))
+        problem = encoding_problem(self._stored_bytes(file))
         return _unreadable_content(file, problem) if problem else None
 
-    def _read(self, file: str) -> bytes:
+    def _stored_bytes(self, file: str) -> bytes:
         return self._workspace.objects.read(self.listing[file].oid)
 
 
@@ -202,21 +213,26 @@ def check_environment_readable(workspace: Workspace, commit: str | None, name: s
         raise NylError(Code.DECLARATION_UNREADABLE, message, found.fix, environment=name, location=found.location)
 
 
-def _is_suspicious(skipped: Unreadable, project: Project, root: Path | None) -> bool:
+def _deserves_warning(skipped: Unreadable, project: Project, root: Path | None) -> bool:
     if skipped.cause is UnreadableCause.ENVELOPE:
         return True
     if skipped.cause is UnreadableCause.LFS:
         return not skipped.location.file.endswith(".json")  # JSON in LFS is usually data
-    contents = () if root is None else documents_behind(skipped, project, root)
-    if contents is None:
+    if root is None:
+        return False
+    documents = documents_behind(skipped, project, root)
+    if documents is None:
         return skipped.cause is UnreadableCause.SUBMODULE or skipped.location.file.endswith(SUFFIXES)
-    return any(document.cause is UnreadableCause.ENVELOPE for document in contents)
+    return any(document.cause is UnreadableCause.ENVELOPE for document in documents)
 
 
 def _filtered_file(file: str, name: str) -> Unreadable:
-    fix = f"remove `filter={name}` for this file from .gitattributes, run `git add --renormalize .` in a clone that "
     problem = f"it is stored through the Git filter {name}"
-    return Unreadable(UnreadableCause.CONTENT, Location(file), problem, f"{fix}can decode it, and commit")
+    fix = (
+        f"remove `filter={name}` for this file from .gitattributes, run `git add --renormalize .` in a clone that "
+        "can decode it, and commit"
+    )
+    return Unreadable(UnreadableCause.CONTENT, Location(file), problem, fix)
 
 
 def _unreadable_content(file: str, problem: str) -> Unreadable:

@@ -6,7 +6,7 @@ the unit.
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, cached_property, partial
 from typing import Any
@@ -34,7 +34,7 @@ from nyl.project.units import DeletionPolicy, RenderedUnit, UnitDocument
 from nyl.state.model.documents import DesiredUnit, UnitIdentity
 
 _WORD = re.compile(r"[\w.-]+")
-_SHARED = frozenset({FILE_NAME, "Environment", "EnvironmentGroup"})
+_AFFECTS_ALL_UNITS = frozenset({FILE_NAME, "Environment", "EnvironmentGroup"})
 """Words that mark a change which may affect every unit."""
 _LITERAL_POLICY = re.compile(r"""\bdeletionPolicy["']?: *["']?(Retain|Teardown)\b""")
 _FIRST_BATCH = 8
@@ -58,25 +58,27 @@ class RenameHistory(Struct):
         if commit not in self._between:
             self._between[commit] = self._renames_since(commit)
         renames = self._between[commit]
-        names = frozenset({document.unit.name})
         if renames is None:
             return None
-        while (linked := names.union(*(rename for rename in renames if rename & names))) != names:
-            names = linked
-        return names
+        names = frozenset({document.unit.name})
+        while True:
+            extended = names.union(*(rename for rename in renames if rename & names))
+            if extended == names:
+                return names
+            names = extended
 
     def _renames_since(self, recorded: str) -> frozenset[_Rename] | None:
         remote = SourceRemote(self.workspace)
         source = self.source.tip
         with suppress(NylError):
-            if remote.has_commit(recorded) and _connect(remote, recorded, source):
+            if remote.has_commit(recorded) and _connect_histories(remote, recorded, source):
                 # Both sides count, so that a rollback finds the renames that it undoes.
                 files = (f":(top)*{suffix}" for suffix in SUFFIXES)
                 options = ("--format=%H %P", "--no-patch", "--no-show-signature", "--full-history", "--no-textconv")
                 log = remote.repository.git("log", *options, "-GmovedFrom", f"{recorded}...{source}", "--", *files)
                 if log.code == 0:
-                    commits = set(log.stdout.decode().split())
-                    return frozenset(rename for commit in commits for rename in self._renames_at(commit))
+                    commits_and_parents = set(log.stdout.decode().split())
+                    return frozenset(rename for commit in commits_and_parents for rename in self._renames_at(commit))
         return None
 
     def _renames_at(self, commit: str) -> Iterator[_Rename]:
@@ -87,7 +89,7 @@ class RenameHistory(Struct):
                 yield from (frozenset({unit.name, *unit.former_names}) for unit in units if unit.former_names)
 
 
-def _connect(remote: SourceRemote, commit: str, other: str) -> bool:
+def _connect_histories(remote: SourceRemote, commit: str, other: str) -> bool:
     """Fetch the commits between two local ones, with their files, and return whether their histories meet."""
     if remote.repository.is_shallow:
         fetch_between(remote.refs, commit, other)
@@ -101,7 +103,7 @@ class DeclarationHistory:
     def __init__(self, workspace: Workspace, environment: Environment) -> None:
         self._workspace = workspace
         self._remote = SourceRemote(workspace)
-        self._commit = cache(partial(_Commit, workspace, environment))
+        self._load_commit = cache(partial(_CommitDeclarations, workspace, environment))
         self._histories: dict[str, _History] = {}
         self.has_commit = cache(self._remote.has_commit)
         self._merge_base = cache(partial(fetch_merge_base, self._remote.refs))
@@ -112,23 +114,24 @@ class DeclarationHistory:
         A shallow clone is deepened as needed. Raises NYL-REMOTE-UNAVAILABLE.
         """
         if declaration := self.selected(unit, commit):
-            return Lineage({commit: declaration})
+            return Lineage(newest={commit: declaration})
         for _ in deepening(self._remote.refs, commit):
             if commit not in self._histories:
                 self._histories[commit] = _History(self._workspace, commit)
-            lineage = self._search(unit, self._histories[commit])
-            if self._histories[commit].is_complete(lineage.roots):
+            history = self._histories[commit]
+            lineage = self._search(unit, history)
+            if history.is_complete(lineage.roots):
                 return lineage
             del self._histories[commit]
         return None
 
     def selected(self, unit: UnitIdentity, commit: str) -> Declaration | None:
         """Return the unit's declaration in one commit, if the environment selects it there."""
-        return selected_declaration(unit.name, self._commit(commit).declarations(unit, frozenset({unit.name})))
+        return selected_declaration(unit.name, self._load_commit(commit).declarations(unit, frozenset({unit.name})))
 
     def under_any_name(self, unit: UnitIdentity, names: Iterable[str], commit: str) -> tuple[Declaration, ...]:
         """Return the selected declarations in one commit that have one of a unit's names, or were renamed from one."""
-        return tuple(each for each in self._commit(commit).declarations(unit, frozenset(names)) if each.selected)
+        return tuple(each for each in self._load_commit(commit).declarations(unit, frozenset(names)) if each.selected)
 
     def changes_ownership(
         self, unit: UnitIdentity, names: frozenset[str], source: str, tip: str, bases: Sequence[str]
@@ -138,34 +141,40 @@ class DeclarationHistory:
         A shallow clone is deepened as needed, and unavailable history counts as a change. Raises
         NYL-REMOTE-UNAVAILABLE.
         """
-        now = _ownership(self.under_any_name(unit, names, source))
+        at_source = _ownership(self.under_any_name(unit, names, source))
         # Without a base, only the uncommitted changes are missing from the history below.
-        if all(_ownership(self.under_any_name(unit, names, commit)) != now for commit in bases or [tip]):
+        baselines = bases or [tip]
+        if all(_ownership(self.under_any_name(unit, names, commit)) != at_source for commit in baselines):
             return True
         refs = self._remote.refs
         for _ in deepening(refs, tip):
             history = _History(self._workspace, tip, *bases)
-            for commit in self._ownership_changes(unit, names, history):
+            for commit in self._commits_changing_ownership(unit, names, history):
                 # A shallow clone can reach an ancestor of a base through a merged branch, and not know it as one.
-                if not search_history(refs, commit, bases):
+                is_ancestor_of_base = search_history(refs, commit, tips=bases)
+                if not is_ancestor_of_base:
                     return True
             if history.is_complete(tuple(history.graph)):
                 return False
         return True
 
-    def _ownership_changes(self, unit: UnitIdentity, names: frozenset[str], history: "_History") -> Iterator[str]:
+    def _commits_changing_ownership(
+        self, unit: UnitIdentity, names: frozenset[str], history: "_History"
+    ) -> Iterator[str]:
         """Yield the commits that differ from all their parents. A branch that only predates a change is no change."""
-        declared = partial(self._declared, unit, names, history, {})
+        reader = _UnitReader(unit, names, history, self._load_commit)
         for commit, parents in history.graph.items():
-            ownership = _ownership(declared(commit))
-            if parents and all(_ownership(declared(parent)) != ownership for parent in parents):
+            ownership = _ownership(reader.declarations_at(commit))
+            if parents and all(_ownership(reader.declarations_at(parent)) != ownership for parent in parents):
                 yield commit
 
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
         """Return whether the history of `other` contains the Retain policy that the unit has at `retaining`."""
         base = self.merge_base(retaining, other)
-        if base is None or base == retaining:
-            return base is not None
+        if base is None:
+            return False
+        if base == retaining:
+            return True
         declaration = self.selected(unit, base)
         return declaration is not None and declaration.policy is DeletionPolicy.RETAIN
 
@@ -177,31 +186,33 @@ class DeclarationHistory:
         """Search for the unit, and repeat the search with each name that it was renamed to."""
         names = frozenset({unit.name})
         while True:
-            seen: dict[str, tuple[Declaration, ...]] = {}
-            lineage = find_lineage(unit.name, history.graph, partial(self._declared, unit, names, history, seen))
-            renamed = {each.name for declarations in seen.values() for each in declarations} - names
-            if not renamed:
+            reader = _UnitReader(unit, names, history, self._load_commit)
+            lineage = find_lineage(unit.name, history.graph, reader.declarations_at)
+            new_names = {each.name for declarations in reader.by_commit.values() for each in declarations} - names
+            if not new_names:
                 return lineage
-            names |= renamed
+            names |= new_names
 
-    def _declared(
-        self,
-        unit: UnitIdentity,
-        names: frozenset[str],
-        history: "_History",
-        seen: dict[str, tuple[Declaration, ...]],
-        commit: str,
-    ) -> tuple[Declaration, ...]:
-        if commit not in seen:
-            child = history.children.get(commit)
-            if child in seen and history.changed_words(commit).isdisjoint(names | _SHARED):
-                seen[commit] = seen[child]
+
+class _UnitReader(Struct):
+    unit: UnitIdentity
+    names: frozenset[str]
+    history: "_History"
+    load_commit: Callable[[str], "_CommitDeclarations"]
+    by_commit: dict[str, tuple[Declaration, ...]] = {}
+
+    def declarations_at(self, commit: str) -> tuple[Declaration, ...]:
+        if commit not in self.by_commit:
+            child = self.history.child_of.get(commit)
+            relevant_words = self.names | _AFFECTS_ALL_UNITS
+            if child in self.by_commit and self.history.changed_words(commit).isdisjoint(relevant_words):
+                self.by_commit[commit] = self.by_commit[child]
             else:
-                seen[commit] = self._commit(commit).declarations(unit, names)
-        return seen[commit]
+                self.by_commit[commit] = self.load_commit(commit).declarations(self.unit, self.names)
+        return self.by_commit[commit]
 
 
-class _Commit:
+class _CommitDeclarations:
     """The readable declarations of one commit, whose project may be invalid."""
 
     def __init__(self, workspace: Workspace, environment: Environment, commit: str) -> None:
@@ -236,30 +247,37 @@ class _Commit:
     def _declaration(self, document: UnitDocument) -> Declaration | None:
         """Return a document's declaration, or None if its spec is empty in this environment."""
         rendered = self._enabled.get(document.name)
-        policy = None
+        spec: Mapping[str, Any] | None
+        policy: DeletionPolicy | None
         try:
-            is_rendered = rendered is not None and rendered.location == document.location
-            spec = (
-                rendered.spec if rendered and is_rendered else self._project.checked_spec(document, self._environment)
-            )
+            if rendered is not None and rendered.location == document.location:
+                spec = rendered.spec
+            else:
+                spec = self._project.checked_spec(document, self._environment)
             if spec is None:
                 return None
             policy = policy_of(spec)
         except NylError:
             spec = {}
-            policy = self._written_policy(document)
-        selected = self._environment.selects(document.labels)
-        former = tuple(_former_names(spec))
-        file = document.location.file
-        enabled = spec.get("enabled") is not False
-        return Declaration(document.name, file, policy, selected, document.labels, former, document.templated, enabled)
+            policy = self._policy_from_text(document)
+        return Declaration(
+            name=document.name,
+            file=document.location.file,
+            policy=policy,
+            selected=self._environment.selects(document.labels),
+            labels=document.labels,
+            moved_from=tuple(_former_names(spec)),
+            templated=document.templated,
+            enabled=spec.get("enabled") is not False,
+        )
 
-    def _written_policy(self, document: UnitDocument) -> DeletionPolicy | None:
+    def _policy_from_text(self, document: UnitDocument) -> DeletionPolicy | None:
         """Return the policy in the text of a spec that does not render, unless it is ambiguous."""
-        text = re.sub(r"(?<!\S)#.*", "", self._project.spec_text(document))
-        literals = set(_LITERAL_POLICY.findall(text))
-        rest = _LITERAL_POLICY.sub("", text).lower()
-        if len(literals) > 1 or "deletionpolicy" in rest or "retain" in rest:
+        without_comments = re.sub(r"(?<!\S)#.*", "", self._project.spec_text(document))
+        literals = set(_LITERAL_POLICY.findall(without_comments))
+        rest = _LITERAL_POLICY.sub("", without_comments).lower()
+        has_other_mention = "deletionpolicy" in rest or "retain" in rest
+        if len(literals) > 1 or has_other_mention:
             return None
         if literals:
             return DeletionPolicy(literals.pop())
@@ -282,32 +300,34 @@ class _History:
         self._workspace = workspace
         self.graph = commit_graph(workspace.repository, tip, *bases)
         edges = ((parent, commit) for commit, parents in self.graph.items() for parent in parents)
-        self.children = {parent: commit for parent, commit in edges if parent in self.graph}
+        self.child_of = {parent: commit for parent, commit in edges if parent in self.graph}
         self._order = list(self.graph)
         self._words: dict[str, frozenset[str]] = {}
-        self._groups = [version.partition("/")[0].encode() for version in (RESOURCES, *workspace.kinds.groups())]
-        self._roots = [commit for commit, parents in self.graph.items() if not parents]
-        self._cut = {commit for commit in self._roots if lacks_parents(workspace.repository, [commit])}
+        self._api_groups = [version.partition("/")[0].encode() for version in (RESOURCES, *workspace.kinds.groups())]
+        roots = [commit for commit, parents in self.graph.items() if not parents]
+        self._shallow_roots = {commit for commit in roots if lacks_parents(workspace.repository, [commit])}
 
     def is_complete(self, roots: tuple[str, ...]) -> bool:
         """Return whether none of these commits was at the boundary of a shallow clone."""
-        return self._cut.isdisjoint(roots)
+        return self._shallow_roots.isdisjoint(roots)
 
     def changed_words(self, commit: str) -> frozenset[str]:
         """Return the words in the resource files that differ between a commit and its child."""
         if commit not in self._words:
-            start = self._order.index(commit)
-            size = min(_FIRST_BATCH + len(self._words), _LARGEST_BATCH)
-            pairs = [(each, self.children[each]) for each in self._order[start : start + size]]
-            changes = changed_blobs(self._workspace.repository, pairs, (*SUFFIXES, FILE_NAME))
-            blobs = self._workspace.objects.read_many(oid for files in changes.values() for _, oid in files)
-            words = {oid: self._resource_words(data) for oid, data in blobs.items()}
-            for each, files in changes.items():
-                self._words[each] = frozenset[str]().union(
-                    *(words[oid] | {posixpath.basename(path)} for path, oid in files)
-                )
+            self._read_batch(first=commit)
         return self._words[commit]
 
+    def _read_batch(self, first: str) -> None:
+        start = self._order.index(first)
+        size = min(_FIRST_BATCH + len(self._words), _LARGEST_BATCH)
+        pairs = [(commit, self.child_of[commit]) for commit in self._order[start : start + size]]
+        changes = changed_blobs(self._workspace.repository, pairs, (*SUFFIXES, FILE_NAME))
+        blobs = self._workspace.objects.read_many(oid for files in changes.values() for _, oid in files)
+        words_by_blob = {oid: self._resource_words(data) for oid, data in blobs.items()}
+        for commit, files in changes.items():
+            file_names = frozenset(posixpath.basename(path) for path, _ in files)
+            self._words[commit] = file_names.union(*(words_by_blob[oid] for _, oid in files))
+
     def _resource_words(self, data: bytes) -> frozenset[str]:
-        is_resource = any(group in data for group in self._groups)
+        is_resource = any(group in data for group in self._api_groups)
         return frozenset(_WORD.findall(data.decode(errors="replace")) if is_resource else ())

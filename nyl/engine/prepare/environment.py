@@ -117,8 +117,9 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
     @property
     def can_settle(self) -> bool:
         """Whether the source is a commit that declares attestations on the environment or a path from it."""
-        is_wanted = self.environment.attestations or self.rendered.project.paths_from(self.name)
-        return bool(is_wanted) and self.source.snapshot is None
+        uses_versions = self.environment.attestations or self.rendered.project.paths_from(self.name)
+        is_worktree = self.source.snapshot is not None
+        return bool(uses_versions) and not is_worktree
 
     @property
     def graph(self) -> UnitGraph:
@@ -159,7 +160,7 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
             observed = snapshot.observed.get(name)
             if name not in self.units or observed is None or not predates_clone_checkouts(observed):
                 continue
-            if changed := list(plan_checkouts(self.contents[name], self.inputs[name]).converted_inputs()):
+            if changed := list(plan_checkouts(self.contents[name], self.inputs[name]).inputs_changed_by_upgrade()):
                 cause = f"The content of {enumerated(changed, 3)} may differ from the unit's last execution"
                 yield checkout_warning(self.name, name, cause)
 
@@ -186,29 +187,12 @@ def checkout_warning(environment: str, unit: str, cause: str) -> Diagnostic:
 
 def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, others: Renderings) -> PreparedEnvironment:
     """Validate a rendered environment and read its units' inputs. Raises all errors together."""
-    problems = Problems()
-    units = check_units(
-        rendered.environment,
-        rendered.rendering.units,
-        workspace.driver_of,
-        ReferenceScope(
-            others,
-            rendered.project.declared,
-            (),
-            rendered.project.unreadable_named,
-            rendered.project.promotion_paths,
-        ),
-        problems,
-        rendered.expansions,
-    )
-    for problem in _state_branch_errors(workspace, rendered):
-        problems.add(problem)
-    for problem in path_errors(rendered.project, {rendered.name}, {rendered.name: rendered.rendering.units}.get):
-        problems.add(problem)
-    problems.raise_any()
-    sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
-    if rendered.unit_sources is not None:
+    units = _validated_units(workspace, rendered, others)
+    if rendered.unit_sources is None:
+        sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
+    else:
         sources = replace(rendered.unit_sources, source=rendered.source)
+    problems = Problems()
     contents: dict[str, UnitContents] = {}
     for name, unit in units.items():
         try:
@@ -228,6 +212,26 @@ def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, oth
     return PreparedEnvironment(rendered, units, order, contents, inputs, uncommitted, step_files)
 
 
+def _validated_units(
+    workspace: Workspace, rendered: RenderedEnvironment, others: Renderings
+) -> Mapping[str, CheckedUnit]:
+    project = rendered.project
+    scope = ReferenceScope(
+        others, environments=project.declared, unreadable=project.unreadable_named, paths=project.promotion_paths
+    )
+    problems = Problems()
+    units = check_units(
+        rendered.environment, rendered.rendering.units, workspace.driver_of, scope, problems, rendered.expansions
+    )
+    for problem in _state_branch_errors(workspace, rendered):
+        problems.add(problem)
+    units_by_environment = {rendered.name: rendered.rendering.units}
+    for problem in path_errors(project, environments={rendered.name}, units_of=units_by_environment.get):
+        problems.add(problem)
+    problems.raise_any()
+    return units
+
+
 class SourceProjects:
     """Opens each commit once per invocation. `author` defaults to the Git identity."""
 
@@ -237,15 +241,15 @@ class SourceProjects:
         self._carry_files: CarryFiles | None = None
         self._sessions: dict[tuple[str, str | None], RenderSession] = {}
         self._projects: dict[tuple[str, str | None], SourceProject] = {}
-        self._branches: dict[tuple[str, str], Lock] = {}
+        self._branch_locks: dict[tuple[str, str], Lock] = {}
         self._resource_edges: dict[str, ResourceEdges] = {}
-        self._opening = Lock()
+        self._sessions_lock = Lock()
 
     def at(self, commit: str, environment: str | None = None) -> SourceProject:
         """Return the project at a commit, which is loaded lazily. It downloads charts with an environment's secrets."""
         key = (commit, secrets_scope(self._workspace, environment))
         if key not in self._projects:
-            self._projects[key] = self._project(*key)
+            self._projects[key] = self._create_project(*key)
         return self._projects[key]
 
     def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
@@ -266,33 +270,33 @@ class SourceProjects:
             with suppress(OSError):
                 session.close()
 
-    def _project(self, commit: str, scope: str | None) -> SourceProject:
+    def _create_project(self, commit: str, scope: str | None) -> SourceProject:
         return SourceProject(
             open_project=partial(self._workspace.project_at, commit),
-            open_session=partial(self._session, commit, scope),
-            open_publication=self._publication,
+            open_session=partial(self._open_session, commit, scope),
+            open_publication=self._open_publication,
             open_tree=partial(self._workspace.tree_at, commit),
             cache=self._workspace.cache,
             own_url=self._own_url(),
             committer=self._committer,
-            incarnation=self._incarnation,
-            state_of=self._state_of,
+            incarnation=self._find_tree_owner,
+            state_of=self._state_location,
             exclusively=self._branch_lock,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=partial(self._checked_out, scope),
+            checked_out=partial(self._project_at_head, scope),
             peek_publication=self._peek_publication,
         )
 
-    def _checked_out(self, scope: str | None) -> SourceProject | None:
+    def _project_at_head(self, scope: str | None) -> SourceProject | None:
         head = self._workspace.head
         return None if head is None else self.at(head, scope)
 
-    def _session(self, commit: str, scope: str | None) -> "RenderSession":
+    def _open_session(self, commit: str, scope: str | None) -> "RenderSession":
         from nyl.engine.prepare.publications import commit_session
         from nyl.kubernetes.declared.session import RenderOptions
 
-        with self._opening:  # units in a wave call this concurrently
+        with self._sessions_lock:  # units in a wave call this concurrently
             if not self._workspace.project_at(commit).config.helm_repositories:
                 scope = None  # No chart needs a secret, so all environments can share one session.
             if (commit, scope) not in self._sessions:
@@ -308,7 +312,7 @@ class SourceProjects:
             self._carry_files = open_carry_files(self._workspace)
         return self._carry_files
 
-    def _publication(self, publication: "Publication") -> "PublishedFolder":
+    def _open_publication(self, publication: "Publication") -> "PublishedFolder":
         from nyl.engine.prepare.publications import open_publication
 
         return open_publication(self._workspace, publication, offline=False)
@@ -323,7 +327,7 @@ class SourceProjects:
 
         repository = publication.repository
         url = repository.pushed_to if repository else own_place(self._workspace.repository)
-        return self._branches.setdefault((comparable_url(url), publication.revision), Lock())
+        return self._branch_locks.setdefault((comparable_url(url), publication.revision), Lock())
 
     def _own_url(self) -> str | None:
         from nyl.git.config import shared_url
@@ -337,7 +341,7 @@ class SourceProjects:
         identity = commit_identity(self._workspace, self._author)
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
-    def _incarnation(self, index: "Index") -> Incarnation:
+    def _find_tree_owner(self, index: "Index") -> Incarnation:
         from nyl.engine.prepare.tree_owner import find_owner
 
         return find_owner(self._workspace, index)
@@ -347,7 +351,7 @@ class SourceProjects:
 
         check_published_project(self._workspace, target, published)
 
-    def _state_of(self, environment: str) -> "OwnerPlace | None":
+    def _state_location(self, environment: str) -> "OwnerPlace | None":
         from nyl.engine.prepare.tree_owner import owner_place
 
         declared = self._workspace.worktree.environments.get(environment)
@@ -383,22 +387,23 @@ def render_environment(
         admission=declared.admission,
     )
     rendering = project.render(committed)
-    pinned = None
+    unit_sources = None
     if requires_directories(rendering, workspace.driver_of):
         from nyl.engine.prepare.derived.directories import DirectoryEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        edges = DirectoryEdges(AnalyzedSources.at(workspace, project, source.commit))
-        rendering = edges.add(environment, rendering)
-        edges.problems.raise_any()
-        pinned = edges.sources.pinned.get(environment.name)
+        analyzed = AnalyzedSources.at(workspace, project, source.commit)
+        directory_edges = DirectoryEdges(analyzed)
+        rendering = directory_edges.add(environment, rendering)
+        directory_edges.problems.raise_any()
+        unit_sources = analyzed.unit_sources.get(environment.name)
     if analyzes_sources(rendering.units.values(), workspace.driver_of):
         rendering = sources.resource_edges(project, source.commit).add(environment, rendering)
     problems = Problems()
     rendering, expansions = expand_units(committed.name, rendering, workspace.driver_of, project, problems)
     problems.raise_any()
     source_project = sources.at(source.commit, declared.name)
-    return RenderedEnvironment(environment, source, project, rendering, expansions, source_project, pinned)
+    return RenderedEnvironment(environment, source, project, rendering, expansions, source_project, unit_sources)
 
 
 def environments_needed(

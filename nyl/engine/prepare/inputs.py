@@ -30,6 +30,9 @@ from nyl.units.ignoring import IgnoreFileInvalid, IgnoreRules, ignore_rules
 from nyl.units.inputs import DeclaredSource, DiscoveredInputs, Exclusion, InputFiles, Inputs
 from nyl.units.source_tree import SourceTree
 
+_SYMLINK_MODE = "120000"
+_REGULAR_FILE_MODE = "100644"
+
 
 class InputSelection(Struct):
     """A unit's input files. Sources are identified by the pointers of their fields."""
@@ -81,7 +84,7 @@ class InputReader:
 
     def __init__(self, cache: Cache, readers: Mapping[object, ObjectReader]) -> None:
         self._cache = cache
-        self._cached_digests = CacheTable[str | None](cache, "blob-facts", 2, str | None)
+        self._cached_digests = CacheTable[str | None](cache, "blob-facts", version=2, value_type=str | None)
         self._readers = readers
         self._trees: dict[tuple[object, str], SourceTree] = {}
 
@@ -91,23 +94,25 @@ class InputReader:
         Raises NYL-SOURCE-INPUT for all unmatched globs, symlinks, submodules and LFS pointers together.
         """
         problems = Problems()
-        matched: dict[str, InputSelection] = {}
-        wanted = list(units)
-        for sources in wanted:
+        selections: dict[str, InputSelection] = {}
+        all_units = list(units)
+        for unit in all_units:
+            checked = unit.unit
             try:
-                matched[sources.unit.name] = select_inputs(sources.unit, sources.inputs, sources.contents, self.tree)
+                selections[checked.name] = select_inputs(checked, unit.inputs, unit.contents, self.tree)
             except NylError as error:
-                problems.add(sources.unit.located(error))
+                problems.add(checked.located(error))
         problems.raise_any()
-        digests = self._digests(wanted, matched)
+        digests = self._digests(all_units, selections)
         result = {}
-        for sources in wanted:
+        for unit in all_units:
+            checked = unit.unit
             try:
-                inputs = _record(sources, matched[sources.unit.name], digests)
-                filtered = {source: self.tree(content).filtered for source, content in sources.contents.items()}
-                result[sources.unit.name] = replace(inputs, filtered=filtered)
+                inputs = _unit_inputs(unit, selections[checked.name], digests)
+                filtered = {source: self.tree(content).filtered for source, content in unit.contents.items()}
+                result[checked.name] = replace(inputs, filtered=filtered)
             except NylError as error:
-                problems.add(sources.unit.located(error))
+                problems.add(checked.located(error))
         problems.raise_any()
         return result
 
@@ -118,12 +123,14 @@ class InputReader:
             self._trees[key] = content.source_tree(self._readers[content.repository], self._cache)
         return self._trees[key]
 
-    def _digests(self, units: Iterable[UnitContents], matched: Mapping[str, InputSelection]) -> dict[str, str | None]:
+    def _digests(
+        self, units: Iterable[UnitContents], selections: Mapping[str, InputSelection]
+    ) -> dict[str, str | None]:
         """Return SHA-256 digests by blob ID, with None for Git LFS pointers."""
         owners = {
-            file.oid: sources.contents[source].repository
-            for sources in units
-            for source, file in matched[sources.unit.name].files
+            file.oid: unit.contents[source].repository
+            for unit in units
+            for source, file in selections[unit.unit.name].files
             if not file.submodule
         }
         known = self._cached_digests.get_many(owners)
@@ -142,24 +149,26 @@ def select_inputs(
 ) -> InputSelection:
     """Select a unit's input files. Raises NYL-SOURCE-INPUT for an unmatched glob or an unusable file."""
     selection = InputSelection(is_private=inputs.private)
-    matches: dict[str, dict[str, tuple[str, ...]]] = {source: {} for source in contents}
+    paths_by_glob: dict[str, dict[str, tuple[str, ...]]] = {source: {} for source in contents}
     for files in inputs.files:
         content = contents[files.source]
         found = selection.by_source.setdefault(files.source, {})
         ignore_file = content.first_file(files.ignore)
         if ignore_file is not None:
             selection.ignore_files.append((files.source, ignore_file))
-        for glob, matched in _match_all(files, content, tree_of(content), ignore_file).items():
-            matches[files.source][glob] = tuple(file.path for file in matched)
+        for glob, matched in _match_globs(files, content, tree_of(content), ignore_file).items():
+            paths_by_glob[files.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
     def declared(source: str) -> DeclaredSource:
         content = contents[source]
-        excluded = frozenset[str]().union(*(content.excluded_by(glob) or () for glob in matches[source]))
-        return DeclaredSource(tree_of(content), content.folder, matches[source], excluded)
+        excluded = _excluded_paths(content, globs=paths_by_glob[source])
+        return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
 
     def discover(files: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
-        _add_discovered(selection, unit, files, contents, hook(declared(files.source), declared(MAIN)))
+        searched_source = declared(files.source)
+        project = declared(MAIN)
+        _add_discovered(selection, unit, files, contents, found=hook(searched_source, project))
 
     for files in inputs.files:
         if files.discover is not None:
@@ -171,8 +180,10 @@ def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceT
     """Report the inputs that Git LFS stores as `InputReader.read` does, without reading the other files."""
     candidates = set(tree.filtered.lfs_files if tree.filtered else ())
     files = [(source, file.path) for source, file in selection.files if file.path in candidates]
-    pointers = tree.parse("lfs-pointer/1", {path for _, path in files}, is_pointer)
-    return [_report_pointer(unit, selection, source, path) for source, path in files if pointers.get(path)]
+    is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in files}, is_pointer)
+    return [
+        _raise_or_warn_about_lfs(unit, selection, source, path) for source, path in files if is_lfs_pointer.get(path)
+    ]
 
 
 def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Iterator[Diagnostic]:
@@ -206,61 +217,66 @@ def worktree_source_tree(workspace: Workspace) -> SourceTree:
         file = workspace.root / path
         with suppress(OSError):  # deleted, unreadable, or a nested repository
             # A listing requires ids of equal length.
-            oid = hashlib.sha256(_content(file)).hexdigest()[: len(workspace.repository.null_oid)]
-            entries[path] = TreeEntry("120000" if file.is_symlink() else "100644", oid)
+            oid = hashlib.sha256(_read_as_blob(file)).hexdigest()[: len(workspace.repository.null_oid)]
+            entries[path] = TreeEntry(_SYMLINK_MODE if file.is_symlink() else _REGULAR_FILE_MODE, oid)
             on_disk[oid] = file
 
     def read_blobs(oids: Iterable[str]) -> dict[str, bytes]:
         wanted = set(oids)
         committed = workspace.objects.read_many(wanted - on_disk.keys())
-        return committed | {oid: _content(on_disk[oid]) for oid in wanted & on_disk.keys()}
+        return committed | {oid: _read_as_blob(on_disk[oid]) for oid in wanted & on_disk.keys()}
 
-    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
     head = workspace.head
     filtered = FilteredFiles(workspace.repository, workspace.objects, workspace.listing(head)) if head else None
-    listing = TreeListing(os.fsencode("".join(records)))
-    private = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
-    return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=private)
+    listing = _as_listing(entries)
+    uncacheable = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
+    return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=uncacheable)
+
+
+def _as_listing(entries: Mapping[str, TreeEntry]) -> TreeListing:
+    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
+    return TreeListing(os.fsencode("".join(records)))
 
 
 def _may_be_decrypted(workspace: Workspace, uncommitted: Iterable[Path]) -> bool:
     """Return whether the committed or uncommitted attributes assign a Git filter to any file."""
     attributes = attribute_files(workspace.objects, workspace.listing(workspace.head)) if workspace.head else {}
-    attributes |= {str(file): _content(file) for file in uncommitted if file.name == ATTRIBUTES_FILE}
+    attributes |= {str(file): _read_as_blob(file) for file in uncommitted if file.name == ATTRIBUTES_FILE}
     return may_filter(workspace.repository, attributes)
 
 
-def _record(unit: UnitContents, matched: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
+def _unit_inputs(unit: UnitContents, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
     files = []
-    warnings = list(matched.warnings)
+    warnings = list(selection.warnings)
     paths: dict[str, list[str]] = {source: [] for source in unit.contents}
-    for source, file in matched.ignore_files:
+    for source, file in selection.ignore_files:
         paths[source].append(file.path)
-    for source, file in matched.files:
+    for source, file in selection.files:
         digest = digest_bytes(f"submodule {file.oid}".encode()) if file.submodule else digests[file.oid]
         if digest is None:
-            warnings.append(_report_pointer(unit.unit, matched, source, file.path))
+            warnings.append(_raise_or_warn_about_lfs(unit.unit, selection, source, file.path))
             continue
         if file.symlink:
             # Distinguish a symlink from a regular file that contains the same bytes.
             digest = digest_bytes(f"symlink {digest}".encode())
-        is_unused = (source, file.path) in matched.unused
+        is_unused = (source, file.path) in selection.unused
         files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
-        if matched.is_private or not is_unused:
+        if selection.is_private or not is_unused:
             paths[source].append(file.path)
-    variables = tuple(sorted({*unit.unit.rendered.passthrough, *unit.unit.rendered.secrets}))
-    record = InputRecord(tuple(files), unit.records, variables=variables)
+    rendered = unit.unit.rendered
+    variable_names = tuple(sorted({*rendered.passthrough, *rendered.secrets}))
+    record = InputRecord(tuple(files), unit.records, variables=variable_names)
     return UnitInputs(
         record,
-        {source: tuple(selected) for source, selected in paths.items()},
-        matched.is_private,
-        tuple(warnings),
-        has_outside_inputs=matched.has_outside_inputs,
-        exclusion=matched.exclusion,
+        paths={source: tuple(selected) for source, selected in paths.items()},
+        is_private=selection.is_private,
+        warnings=tuple(warnings),
+        has_outside_inputs=selection.has_outside_inputs,
+        exclusion=selection.exclusion,
     )
 
 
-def _report_pointer(unit: CheckedUnit, selection: InputSelection, source: str, path: str) -> Diagnostic:
+def _raise_or_warn_about_lfs(unit: CheckedUnit, selection: InputSelection, source: str, path: str) -> Diagnostic:
     """Raise NYL-SOURCE-INPUT for a Git LFS pointer, or return a warning if the unit does not necessarily read it."""
     message = f"The input file {path} is a Git LFS pointer, which is not supported as an input."
     error = NylError(Code.SOURCE_INPUT, message, "commit the file without Git LFS")
@@ -274,15 +290,26 @@ def _as_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
     return replace(unit.located(error).diagnostic, code=Code.INPUT_UNTRACKED, severity=Severity.WARNING)
 
 
-def _match_all(
+def _lists_directories(files: InputFiles) -> bool:
+    return bool(files.ignore)
+
+
+def _excluded_paths(content: Content, globs: Iterable[str]) -> frozenset[str]:
+    excluded: set[str] = set()
+    for glob in globs:
+        excluded.update(content.excluded_by(glob) or ())
+    return frozenset(excluded)
+
+
+def _match_globs(
     files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> dict[str, tuple[MatchedFile, ...]]:
     """Return each glob's files, without those that a later `!` glob excludes."""
     matches: dict[str, tuple[MatchedFile, ...]] = {}
     for glob in files.globs:
-        excluded = None if files.ignore else content.excluded_by(glob)
+        excluded = None if _lists_directories(files) else content.excluded_by(glob)
         if excluded is None:
-            matches[glob] = _match(glob, files, content, tree, ignore_file)
+            matches[glob] = _match_glob(glob, files, content, tree, ignore_file)
             continue
         if not matches:
             raise NylError(
@@ -296,10 +323,10 @@ def _match_all(
     return matches
 
 
-def _match(
+def _match_glob(
     glob: str, files: InputFiles, content: Content, tree: SourceTree, ignore_file: MatchedFile | None
 ) -> tuple[MatchedFile, ...]:
-    if files.ignore:
+    if _lists_directories(files):
         rules = _ignore_rules(tree, ignore_file)
         return content.below(glob, rules.ignores, files.submodules, rules.prunes)
     if files.follow_symlinks:
@@ -332,27 +359,25 @@ def _add_discovered(
     source = files.source
     content = contents[source]
     # Sources at the same commit share a checkout. Adding a file that one of them declares would only change the key.
-    declared = {
-        path
-        for other, selected in selection.by_source.items()
-        if contents[other].repository is content.repository and contents[other].commit == content.commit
-        for path in selected
-    }
-    for path in sorted((found.required | found.possible) - declared):
+    already_selected: set[str] = set()
+    for other, selected in selection.by_source.items():
+        if contents[other].repository is content.repository and contents[other].commit == content.commit:
+            already_selected.update(selected)
+    for path in sorted((found.required | found.possible) - already_selected):
         if path in found.required:
             selection.by_source[source][path] = content.file(path, files.submodules)
-            continue
-        if files.submodules and path in content.entries.submodules:
+        elif files.submodules and path in content.entries.submodules:
             # Earlier releases left such a submodule out of the key, so adding it would run the unit again.
             selection.warnings.append(_as_warning(unit, _untracked_submodule(path)))
-            continue
-        selection.possible.add((source, path))
-        try:
-            selection.by_source[source][path] = content.file(path)
-        except NylError as error:
-            selection.warnings.append(_as_warning(unit, error))
+        else:
+            selection.possible.add((source, path))
+            try:
+                selection.by_source[source][path] = content.file(path)
+            except NylError as error:
+                selection.warnings.append(_as_warning(unit, error))
     selection.unused.update((source, path) for path in found.unused)
-    selection.is_private &= not found.full_checkout
+    if found.full_checkout:
+        selection.is_private = False
     selection.warnings.extend(
         replace(warning, unit=unit.name, location=warning.location or unit.rendered.location)
         for warning in found.warnings
@@ -368,13 +393,13 @@ def _untracked_submodule(path: str) -> NylError:
 
 
 def _skipped_submodules(files: InputFiles, content: Content) -> Iterator[tuple[str, list[str]]]:
-    if files.ignore or not content.entries.submodules:
+    if _lists_directories(files) or not content.entries.submodules:
         return
-    decided = content.selected_paths(files.globs).union(*filter(None, map(content.excluded_by, files.globs)))
+    selected_or_excluded = content.selected_paths(files.globs) | _excluded_paths(content, files.globs)
     for glob in files.globs:
-        if missed := [path for path in content.reached_submodules(glob) if path not in decided]:
+        if missed := [path for path in content.reached_submodules(glob) if path not in selected_or_excluded]:
             yield glob, missed
 
 
-def _content(file: Path) -> bytes:
+def _read_as_blob(file: Path) -> bytes:
     return os.fsencode(file.readlink()) if file.is_symlink() else file.read_bytes()

@@ -35,11 +35,11 @@ class DirectoryEdges:
         self._project = sources.project
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
-        self._invalid = Problems()
-        self._owners = cache(self._find_owners)
-        self._links = cache(self._read_links)
-        self._written_needs = cache(self._find_written_needs)
-        self._possible_needs = cache(self._find_possible_needs)
+        self._render_errors = Problems()
+        self._units_by_directory = cache(self._find_units_by_directory)
+        self._links = cache(self._find_links)
+        self._written_environments = cache(self._find_written_environments)
+        self._possible_environments = cache(self._find_possible_environments)
 
     def add(self, environment: Environment, rendering: Rendering) -> Rendering:
         """Return a rendering with the derived entries, and with a warning for each dependency that gets none."""
@@ -52,7 +52,8 @@ class DirectoryEdges:
             if isinstance(links, NylError):
                 self.problems.add(links.at(unit.location).about(environment=environment.name, unit=name))
             elif links:
-                units[name] = self._linked(environment.name, unit, links, warnings)
+                units[name], unit_warnings = self._resolve_links(environment.name, unit, links)
+                warnings += unit_warnings
         return replace(rendering, units=units, warnings=tuple(warnings))
 
     def readers(self, environment: Environment, directory: str | None) -> Iterator[RenderedUnit]:
@@ -61,99 +62,109 @@ class DirectoryEdges:
             if directory in unit.spec.get(DEPENDENCY_DIRECTORIES, ()):
                 yield unit
 
-    def _linked(
-        self, environment: str, unit: RenderedUnit, links: Sequence[Link], warnings: list[Diagnostic]
-    ) -> RenderedUnit:
-        written = [address.seen_from(environment) for address in unit.depends_on]
+    def _resolve_links(
+        self, environment: str, unit: RenderedUnit, links: Sequence[Link]
+    ) -> tuple[RenderedUnit, list[Diagnostic]]:
+        listed = [address.seen_from(environment) for address in unit.depends_on]
         producers: list[UnitAddress] = []
-        directories: set[str] = set()
+        protected_directories: set[str] = set()
+        warnings: list[Diagnostic] = []
         for link in links:
-            if link.target is None:
+            directory = link.target
+            if directory is None:
                 continue
-            candidates = self._candidates(environment, link.target)
-            if chosen := [address for address in written if self._directory_of(environment, address) == link.target]:
-                producers += chosen
+            owners = self._owners_of(environment, directory)
+            listed_owners = [address for address in listed if self._directory_of(environment, address) == directory]
+            if listed_owners:
+                producers += listed_owners
                 continue
-            problem = self._problem(environment, unit.name, link.target, candidates)
-            if problem is None:
-                producers += candidates
-            else:
-                warnings.append(unlinked_warning(environment, unit.name, link, *problem))
-            if problem is not None or candidates[0].environment is not None:
-                directories.add(link.target)
-        if unknown := [link for link in links if link.target is None]:
-            others = [address for address in written if address not in producers]
-            producers += others
-            cause = "nyl cannot determine its directory"
-            warnings += [
-                unlinked_warning(environment, unit.name, each, cause, _WRITE_ENTRY) for each in unknown if not others
-            ]
-        return _with_producers(unit, written, producers, directories)
+            if not owners:
+                self._report_render_errors()
+            if obstacle := self._obstacle(environment, unit.name, directory, owners):
+                warnings.append(unlinked_warning(environment, unit.name, link, *obstacle))
+                protected_directories.add(directory)
+                continue
+            [owner] = owners
+            producers.append(owner)
+            if owner.environment is not None:
+                protected_directories.add(directory)
 
-    def _problem(
-        self, environment: str, unit: str, directory: str, candidates: Sequence[UnitAddress]
+        if unknown_links := [link for link in links if link.target is None]:
+            unmatched_entries = [address for address in listed if address not in producers]
+            producers += unmatched_entries
+            if not unmatched_entries:
+                cause = "nyl cannot determine its directory"
+                for link in unknown_links:
+                    warnings.append(unlinked_warning(environment, unit.name, link, cause, _WRITE_ENTRY))
+        return _with_entries(unit, listed, producers, protected_directories), warnings
+
+    def _obstacle(
+        self, environment: str, unit: str, directory: str, owners: Sequence[UnitAddress]
     ) -> tuple[str, str] | None:
         """Return why a directory gets no edge and the fix, or None if it gets one to its only candidate."""
-        if not candidates:
-            self._report_invalid_units()
+        if not owners:
             return f"no enabled unit has the `source.path` {directory or '.'}", _ADOPT
-        if len(candidates) > 1:
-            return f"{directory or '.'} belongs to {enumerated([str(address) for address in candidates])}", _WRITE_ENTRY
-        [producer] = candidates
+        if len(owners) > 1:
+            return f"{directory or '.'} belongs to {enumerated([str(address) for address in owners])}", _WRITE_ENTRY
+        [producer] = owners
         if producer.environment is None:
             # A written order decides a cycle, which a condition that nyl cannot evaluate may only seem to close.
-            is_reversed = unit in reachable(producer.unit, lambda name: self._written_units(environment, name))
-            return (f"the spec of {producer} makes it wait for {unit}", _REMOVE_ENTRY) if is_reversed else None
-        is_new_order = producer.environment not in self._written_needs(environment)
-        if is_new_order and environment in reachable(producer.environment, self._possible_needs):
+            if unit in reachable(producer.unit, lambda name: self._written_local_producers(environment, name)):
+                return f"the spec of {producer} makes it wait for {unit}", _REMOVE_ENTRY
+            return None
+        if producer.environment in self._written_environments(environment):
+            return None
+        if environment in reachable(producer.environment, self._possible_environments):
             return f"the environments {environment} and {producer.environment} would wait for each other", _WRITE_ENTRY
         return None
 
-    def _report_invalid_units(self) -> None:
+    def _report_render_errors(self) -> None:
         """A unit that does not render may be the missing one."""
         try:
-            self._invalid.raise_any()
+            self._render_errors.raise_any()
         except NylError as error:
             self.problems.add(error)
 
-    def _candidates(self, environment: str, directory: str) -> list[UnitAddress]:
-        return find_owners(self._project, environment, directory, self._owners)
+    def _owners_of(self, environment: str, directory: str) -> list[UnitAddress]:
+        return find_owners(self._project, environment, directory, self._units_by_directory)
 
     def _directory_of(self, environment: str, address: UnitAddress) -> str | None:
-        owners = self._owners(address.environment or environment)
-        return next((directory for directory, names in owners.items() if address.unit in names), None)
+        units = self._units_by_directory(address.environment or environment)
+        return next((directory for directory, names in units.items() if address.unit in names), None)
 
     def _written_producers(self, environment: str, unit: RenderedUnit) -> list[UnitAddress]:
         return named_producers(environment, unit, self.sources.driver_of(unit))
 
-    def _written_units(self, environment: str, name: str) -> list[str]:
+    def _written_local_producers(self, environment: str, name: str) -> list[str]:
         unit = self._rendering(environment).units.get(name)
         addresses = self._written_producers(environment, unit) if unit else ()
         return [address.unit for address in addresses if address.environment is None]
 
-    def _find_written_needs(self, environment: str) -> set[str]:
+    def _find_written_environments(self, environment: str) -> set[str]:
         units = self._rendering(environment).units.values()
         return environments_of(address for unit in units for address in self._written_producers(environment, unit))
 
-    def _find_possible_needs(self, environment: str) -> set[str]:
+    def _find_possible_environments(self, environment: str) -> set[str]:
         """Return the environments that one would wait for if no edge were left out to avoid a cycle."""
-        needs = set(self._written_needs(environment))
+        environments = set(self._written_environments(environment))
         for name in self._rendering(environment).units:
             links = self._links(environment, name)
-            for link in () if isinstance(links, NylError) else links:
-                candidates = [] if link.target is None else self._candidates(environment, link.target)
-                if len(candidates) == 1:
-                    needs |= environments_of(candidates)
-        return needs
+            if isinstance(links, NylError):
+                continue
+            for link in links:
+                owners = [] if link.target is None else self._owners_of(environment, link.target)
+                if len(owners) == 1:
+                    environments |= environments_of(owners)
+        return environments
 
-    def _find_owners(self, environment: str) -> Mapping[str, Sequence[str]]:
+    def _find_units_by_directory(self, environment: str) -> Mapping[str, Sequence[str]]:
         owners = defaultdict(list)
         for unit in self._rendering(environment).units.values():
             if (directory := self.sources.directory(unit)) is not None:
                 owners[directory].append(unit.name)
         return owners
 
-    def _read_links(self, environment: str, name: str) -> Sequence[Link] | NylError:
+    def _find_links(self, environment: str, name: str) -> Sequence[Link] | NylError:
         unit = self._rendering(environment).units[name]
         try:
             return self.sources.requires(self._environments[environment], unit)
@@ -164,19 +175,19 @@ class DirectoryEdges:
         if name not in self._environments:
             return Rendering({})
         if name not in self._renderings:
-            self._renderings[name] = self._project.render_adding(self._environments[name], self._invalid)
+            self._renderings[name] = self._project.render_adding(self._environments[name], self._render_errors)
         return self._renderings[name]
 
 
-def _with_producers(
-    unit: RenderedUnit, written: Sequence[UnitAddress], producers: Sequence[UnitAddress], directories: Iterable[str]
+def _with_entries(
+    unit: RenderedUnit, listed: Sequence[UnitAddress], producers: Sequence[UnitAddress], directories: Iterable[str]
 ) -> RenderedUnit:
     """Give each producer an entry with `rerun: true`. A written entry keeps its place, and its own `rerun`."""
     entries = [
         _with_rerun(entry) if address in producers else entry
-        for address, entry in zip(written, unit.spec.get("dependsOn", ()), strict=True)
+        for address, entry in zip(listed, unit.spec.get("dependsOn", ()), strict=True)
     ]
-    added = [address for address in dict.fromkeys(producers) if address not in written]
+    added = [address for address in dict.fromkeys(producers) if address not in listed]
     entries += [_with_rerun(entry_for(address)) for address in added]
     fields = {"dependsOn": entries, DEPENDENCY_DIRECTORIES: sorted(directories)}
     spec = {**unit.spec, **{name: value for name, value in fields.items() if value}}

@@ -37,11 +37,11 @@ class ResourceEdges:
         self._directories = DirectoryEdges(sources)
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
-        self._reads = cache(self._find_reads)
-        self._owners = cache(self._find_owners)
+        self._links = cache(self._find_links)
+        self._units_by_resource = cache(self._find_units_by_resource)
         self._sensitive_outputs = cache(self._find_sensitive_outputs)
-        self._required = cache(self._find_required)
-        self._possible_units = cache(self._find_possible_units)
+        self._required_producers = cache(self._find_required_producers)
+        self._possible_local_producers = cache(self._find_possible_local_producers)
         self._required_environments = cache(self._find_required_environments)
         self._possible_environments = cache(self._find_possible_environments)
 
@@ -49,31 +49,38 @@ class ResourceEdges:
         """Return a rendering with the inferred entries and warnings. It must have its `DirectoryEdges` already."""
         self._environments[environment.name] = environment
         self._renderings[environment.name] = rendering
-        reads = self._reads(environment.name)
-        if not reads:
+        links_by_unit = self._links(environment.name)
+        if not links_by_unit:
             return rendering
         units = dict(rendering.units)
         warnings = list(rendering.warnings)
-        for name, links in reads.items():
-            matched, unmatched = self._match(environment.name, units[name], links)
-            warnings += self._unmatched_warnings(environment.name, units[name], matched, unmatched)
-            units[name] = _with_resources(units[name], unmatched)
-            units[name] = replace(units[name], sensitive_reads=self.sensitive_reads(environment.name, name))
-            for producer, link in matched.items():
-                is_required = producer in self._required(environment.name)[name]
-                conflict = None if is_required else self._conflict(environment.name, name, producer)
-                if conflict is not None:
-                    warnings.append(unlinked_warning(environment.name, name, link, *conflict))
-                    continue
-                units[name] = _following(environment.name, units[name], producer, is_required=is_required)
+        for name, links in links_by_unit.items():
+            units[name], unit_warnings = self._resolve_links(environment.name, units[name], links)
+            warnings += unit_warnings
         return replace(rendering, units=units, warnings=tuple(warnings))
+
+    def _resolve_links(
+        self, environment: str, unit: RenderedUnit, links: Sequence[Link]
+    ) -> tuple[RenderedUnit, list[Diagnostic]]:
+        matched, unmatched = self._match(environment, unit, links)
+        warnings = list(self._unmatched_warnings(environment, unit, matched, unmatched))
+        unit = _with_unmatched_resources(unit, unmatched)
+        unit = replace(unit, sensitive_reads=self.sensitive_reads(environment, unit.name))
+        for producer, link in matched.items():
+            if producer in self._required_producers(environment)[unit.name]:
+                unit = _with_followed_producer(environment, unit, producer, is_required=True)
+            elif conflict := self._conflict(environment, unit.name, producer):
+                warnings.append(unlinked_warning(environment, unit.name, link, *conflict))
+            else:
+                unit = _with_followed_producer(environment, unit, producer, is_required=False)
+        return unit, warnings
 
     def sensitive_reads(self, environment: str, name: str) -> tuple[str, ...]:
         """Return the names of the sensitive outputs of every unit whose resources a unit may read."""
         names: set[str] = set()
-        for link in self._reads(environment).get(name, ()):
+        for link in self._links(environment).get(name, ()):
             # If a link matches no unit, its warning advises to list the producer in `dependsOn`.
-            producers = self._candidates(environment, link) or self._rendering(environment).units[name].depends_on
+            producers = self._owners_of(environment, link) or self._rendering(environment).units[name].depends_on
             for producer in producers:
                 names.update(self._sensitive_outputs(producer.environment or environment, producer.unit))
         return tuple(sorted(names))
@@ -91,11 +98,11 @@ class ResourceEdges:
         matched: dict[UnitAddress, Link] = {}
         unmatched = []
         for link in links:
-            candidates = self._candidates(environment, link)
-            if UnitAddress(unit.name) in candidates:
+            owners = self._owners_of(environment, link)
+            if UnitAddress(unit.name) in owners:
                 continue  # A module may read its own previous outputs.
-            if len(candidates) == 1:
-                matched.setdefault(candidates[0], link)
+            if len(owners) == 1:
+                matched.setdefault(owners[0], link)
             else:
                 unmatched.append(link)
         return matched, unmatched
@@ -104,14 +111,15 @@ class ResourceEdges:
         self, environment: str, unit: RenderedUnit, matched: Mapping[UnitAddress, Link], links: Sequence[Link]
     ) -> Iterator[Diagnostic]:
         # Each `rerun` entry that no other link explains is the answer to one of these warnings.
-        answers = _with_rerun_field(environment, unit) - matched.keys()
-        if len(answers) >= len({link.target or link.name for link in links}):
+        manual_producers = _producers_with_rerun_field(environment, unit) - matched.keys()
+        unmatched_resources = {link.target or link.name for link in links}
+        if len(manual_producers) >= len(unmatched_resources):
             return
         for link in links:
             if link.target is None:
                 cause = "nyl cannot determine what it reads"
-            elif candidates := self._candidates(environment, link):
-                cause = f"what it reads belongs to {enumerated(candidates)}"
+            elif owners := self._owners_of(environment, link):
+                cause = f"what it reads belongs to {enumerated(owners)}"
             else:
                 cause = "what it reads matches no enabled unit"
             yield unlinked_warning(environment, unit.name, link, cause, _WRITE_ENTRY)
@@ -123,7 +131,7 @@ class ResourceEdges:
         if producer.environment in self._required_environments(environment):
             return None
         upstream = reachable(producer.environment, self._possible_environments)
-        if later := sorted(other for other in upstream if self._is_later(other, environment)):
+        if later := sorted(other for other in upstream if self._has_later_stage(other, environment)):
             return f"the stage of {later[0]} comes after that of {environment}", _REORDER_STAGES
         if environment in upstream:
             return f"the environments {environment} and {producer.environment} would wait for each other", _BREAK_CYCLE
@@ -131,75 +139,77 @@ class ResourceEdges:
 
     def _local_conflict(self, environment: str, unit: str, producer: str) -> tuple[str, str] | None:
         cause = f"{unit} and {producer} would wait for each other"
-        if self._requires(environment, producer, unit):
+        if self._waits_anyway(environment, producer, unit):
             return cause, _BREAK_CYCLE
         # Keeping one edge of the cycle would be a guess. If it is wrong, a failed reader blocks the unit that it needs.
-        if unit in reachable(producer, partial(self._possible_units, environment)):
+        if unit in reachable(producer, partial(self._possible_local_producers, environment)):
             return cause, _CHOOSE_ORDER
         return None
 
-    def _requires(self, environment: str, unit: str, other: str) -> bool:
+    def _waits_anyway(self, environment: str, unit: str, other: str) -> bool:
         """Return whether a unit waits for another one anyway, directly or through further units."""
-        return other in reachable(unit, partial(self._required_units, environment))
+        return other in reachable(unit, partial(self._required_local_producers, environment))
 
-    def _required_units(self, environment: str, unit: str) -> set[str]:
-        return _local_units(self._required(environment).get(unit, ()))
+    def _required_local_producers(self, environment: str, unit: str) -> set[str]:
+        return _local_units(self._required_producers(environment).get(unit, ()))
 
-    def _is_later(self, producer: str, consumer: str) -> bool:
+    def _has_later_stage(self, producer: str, consumer: str) -> bool:
         """Return whether the stages list one environment after another. An unlisted producer can move forward."""
         if producer not in self._environments or self._environments[consumer].is_preview:
             return False
         stages = self.project.config.github.stages
-        theirs = listed_stage(stages, producer, self._environments[producer].labels)
-        own = listed_stage(stages, consumer, self._environments[consumer].labels)
-        if own is None:
-            own = unlisted_stage(stages)
-        return theirs is not None and theirs > own
+        producer_stage = listed_stage(stages, producer, self._environments[producer].labels)
+        consumer_stage = listed_stage(stages, consumer, self._environments[consumer].labels)
+        if consumer_stage is None:
+            consumer_stage = unlisted_stage(stages)
+        return producer_stage is not None and producer_stage > consumer_stage
 
-    def _candidates(self, environment: str, link: Link) -> list[UnitAddress]:
+    def _owners_of(self, environment: str, link: Link) -> list[UnitAddress]:
         if link.target is None:
             return []
-        return find_owners(self.project, environment, link.target, self._owners)
+        return find_owners(self.project, environment, link.target, self._units_by_resource)
 
-    def _find_reads(self, environment: str) -> dict[str, Sequence[Link]]:
+    def _find_links(self, environment: str) -> dict[str, Sequence[Link]]:
         reads: dict[str, Sequence[Link]] = {}
         for name, unit in sorted(self._rendering(environment).units.items()):
             if links := self._sources.reads(self._environments[environment], unit):
                 reads[name] = links
         return reads
 
-    def _find_owners(self, environment: str) -> Mapping[str, Sequence[str]]:
+    def _find_units_by_resource(self, environment: str) -> Mapping[str, Sequence[str]]:
         owners = defaultdict(list)
         for name, unit in self._rendering(environment).units.items():
             for resource in self._sources.provides(self._environments[environment], unit):
                 owners[resource].append(name)
         return owners
 
-    def _find_required(self, environment: str) -> dict[str, list[UnitAddress]]:
+    def _find_required_producers(self, environment: str) -> dict[str, list[UnitAddress]]:
         """Return the producers that each unit has anyway, including the references that its driver adds."""
         driver_of = self._sources.driver_of
         expanded, _ = expand_units(environment, self._rendering(environment), driver_of, self.project, Problems())
         return {name: named_producers(environment, unit, driver_of(unit)) for name, unit in expanded.units.items()}
 
-    def _find_possible_units(self, environment: str, unit: str) -> set[str]:
+    def _find_possible_local_producers(self, environment: str, unit: str) -> set[str]:
         """Return the units of its environment that one requires, or reads without contradicting the written order."""
-        required = self._required_units(environment, unit)
-        links = self._reads(environment).get(unit)
+        required = self._required_local_producers(environment, unit)
+        links = self._links(environment).get(unit)
         if links is None:
             return required
         matched, _ = self._match(environment, self._rendering(environment).units[unit], links)
-        return required | {other for other in _local_units(matched) if not self._requires(environment, other, unit)}
+        read = {other for other in _local_units(matched) if not self._waits_anyway(environment, other, unit)}
+        return required | read
 
     def _find_required_environments(self, environment: str) -> set[str]:
-        return environments_of(address for needs in self._required(environment).values() for address in needs)
+        by_unit = self._required_producers(environment)
+        return environments_of(address for producers in by_unit.values() for address in producers)
 
     def _find_possible_environments(self, environment: str) -> set[str]:
         """Return the environments that one would wait for if no edge were left out to avoid a cycle."""
         read: set[str] = set()
-        for name, links in self._reads(environment).items():
+        for name, links in self._links(environment).items():
             matched, _ = self._match(environment, self._rendering(environment).units[name], links)
             read |= environments_of(matched)
-        in_order = {other for other in read if not self._is_later(other, environment)}
+        in_order = {other for other in read if not self._has_later_stage(other, environment)}
         return self._required_environments(environment) | in_order
 
     def _rendering(self, name: str) -> Rendering:
@@ -218,14 +228,16 @@ def _local_units(addresses: Iterable[UnitAddress]) -> set[str]:
     return {address.unit for address in addresses if address.environment is None}
 
 
-def _with_resources(unit: RenderedUnit, links: Iterable[Link]) -> RenderedUnit:
+def _with_unmatched_resources(unit: RenderedUnit, links: Iterable[Link]) -> RenderedUnit:
     resources = sorted({link.target for link in links if link.target is not None})
     return replace(unit, spec={**unit.spec, DEPENDENCY_RESOURCES: resources}) if resources else unit
 
 
-def _following(environment: str, unit: RenderedUnit, producer: UnitAddress, *, is_required: bool) -> RenderedUnit:
+def _with_followed_producer(
+    environment: str, unit: RenderedUnit, producer: UnitAddress, *, is_required: bool
+) -> RenderedUnit:
     """Make a unit run after a producer, unless an entry of `dependsOn` already says whether it runs again."""
-    if producer in _with_rerun_field(environment, unit):
+    if producer in _producers_with_rerun_field(environment, unit):
         return unit
     unit = replace(unit, followed=(*unit.followed, producer))
     if is_required:
@@ -235,6 +247,6 @@ def _following(environment: str, unit: RenderedUnit, producer: UnitAddress, *, i
     return replace(unit, spec=spec, depends_on=(*unit.depends_on, producer), inferred=(*unit.inferred, producer))
 
 
-def _with_rerun_field(environment: str, unit: RenderedUnit) -> set[UnitAddress]:
+def _producers_with_rerun_field(environment: str, unit: RenderedUnit) -> set[UnitAddress]:
     entries = zip(unit.depends_on, unit.spec.get("dependsOn", ()), strict=True)
     return {each.seen_from(environment) for each, entry in entries if isinstance(entry, Mapping) and "rerun" in entry}

@@ -28,12 +28,12 @@ from nyl.units.source_tree import SourceTree
 _T = TypeVar("_T")
 
 
-class _Place(Struct, frozen=True):
+class _OpenedDirectory(Struct, frozen=True):
     """Where a unit's directory is."""
 
     tree: SourceTree
     path: str
-    pinned: Content | None = None
+    pinned_commit: Content | None = None
     url: str | None = None
 
 
@@ -59,7 +59,7 @@ class AnalyzedSources:
         self._repository = workspace.repository if workspace else repository
         self._commit = tree.commit or (workspace.head if workspace else None)
         self._trees: dict[tuple[Repository, str, frozenset[str]], SourceTree] = {}
-        self.pinned: dict[str, UnitSources] = {}
+        self.unit_sources: dict[str, UnitSources] = {}
         """By environment, the revisions that were resolved. A run must use the same commits, even if a branch moves."""
 
     @classmethod
@@ -91,12 +91,12 @@ class AnalyzedSources:
         analysis = source_analysis(unit, self.driver_of(unit))
         if analysis is None or analysis.requires is None:
             return ()
-        place = self._open(environment, unit, analysis.source)
-        if place is None:
+        opened = self._open_directory(environment, unit, analysis.source)
+        if opened is None:
             return ()
-        found = self._read_with_submodules(unit, analysis.requires, place)
-        if self._is_foreign(place.url):
-            return tuple(_in_repository(place.url, link) for link in found)
+        found = self._requires_with_submodules(unit, analysis.requires, opened)
+        if self._is_foreign(opened.url):
+            return tuple(_in_repository(opened.url, link) for link in found)
         return found
 
     def reads(self, environment: Environment, unit: RenderedUnit) -> tuple[Link, ...]:
@@ -104,23 +104,23 @@ class AnalyzedSources:
         analysis = source_analysis(unit, self.driver_of(unit))
         if analysis is None or analysis.reads is None:
             return ()
-        return self._list(environment, unit, analysis.source, analysis.reads)
+        return self._analyze_if_available(environment, unit, analysis.source, analysis.reads)
 
     def provides(self, environment: Environment, unit: RenderedUnit) -> tuple[str, ...]:
         """Return the resources that a unit provides, if its files are available."""
         analysis = source_analysis(unit, self.driver_of(unit))
         if analysis is None or analysis.provides is None:
             return ()
-        return self._list(environment, unit, analysis.source, analysis.provides)
+        return self._analyze_if_available(environment, unit, analysis.source, analysis.provides)
 
     def sensitive_outputs(self, environment: Environment, unit: RenderedUnit) -> tuple[str, ...]:
         """Return the names of the outputs that a unit's readers must mask, if its files are available."""
         analysis = source_analysis(unit, self.driver_of(unit))
         if analysis is None or analysis.sensitive_outputs is None:
             return ()
-        return self._list(environment, unit, analysis.source, analysis.sensitive_outputs)
+        return self._analyze_if_available(environment, unit, analysis.source, analysis.sensitive_outputs)
 
-    def _list(
+    def _analyze_if_available(
         self,
         environment: Environment,
         unit: RenderedUnit,
@@ -128,51 +128,57 @@ class AnalyzedSources:
         analyze: Callable[[UnitDirectory], Iterable[_T]],
     ) -> tuple[_T, ...]:
         try:
-            place = self._open(environment, unit, source)
+            opened = self._open_directory(environment, unit, source)
         except NylError:  # The unit's own environment reports it, and no other may fail because of it.
             return ()
-        if place is None:
+        if opened is None:
             return ()
-        return self._call(unit, lambda each: tuple(dict.fromkeys(analyze(each))), place.tree, place.path) or ()
 
-    def _open(self, environment: Environment, unit: RenderedUnit, source: SourceField) -> _Place | None:
+        def distinct_results(directory: UnitDirectory) -> tuple[_T, ...]:
+            return tuple(dict.fromkeys(analyze(directory)))
+
+        return self._analyze(unit, distinct_results, opened.tree, opened.path) or ()
+
+    def _open_directory(
+        self, environment: Environment, unit: RenderedUnit, source: SourceField
+    ) -> _OpenedDirectory | None:
         """Locate a source, or return None if that needs a fetch and there is no workspace. Raises NylError."""
         if source.revision is None:
-            return _Place(self._tree, rooted(self.project.folder, source.path))
+            return _OpenedDirectory(self._tree, rooted(self.project.folder, source.path))
         workspace = self._workspace
         if workspace is None or self._commit is None:
             return None
         repositories = self.project.repositories
         url = repository_url(source, repositories, unit.location)
-        sources = UnitSources(workspace, environment, Source(self._commit), repositories)
-        sources = self.pinned.setdefault(environment.name, sources)
-        content = sources.content(url, source)
+        new_resolver = UnitSources(workspace, environment, Source(self._commit), repositories)
+        resolver = self.unit_sources.setdefault(environment.name, new_resolver)
+        content = resolver.content(url, source)
         key = (content.repository, content.commit, frozenset[str]())
         if key not in self._trees:
-            self._trees[key] = content.source_tree(sources.remotes[url].objects, workspace.cache)
-        return _Place(self._trees[key], content.rooted(source.path), content, url)
+            self._trees[key] = content.source_tree(resolver.remotes[url].objects, workspace.cache)
+        return _OpenedDirectory(self._trees[key], content.rooted(source.path), pinned_commit=content, url=url)
 
     def _is_foreign(self, url: str | None) -> bool:
         return url is not None and not (self._repository and is_own_url(self._repository, url))
 
-    def _read_with_submodules(
-        self, unit: RenderedUnit, requires: Callable[[UnitDirectory], Links], place: _Place
+    def _requires_with_submodules(
+        self, unit: RenderedUnit, requires: Callable[[UnitDirectory], Links], opened: _OpenedDirectory
     ) -> tuple[Link, ...]:
-        links = self._call(unit, requires, place.tree, place.path) or Links()
+        links = self._analyze(unit, requires, opened.tree, opened.path) or Links()
         workspace = self._workspace
         if workspace is None or self._commit is None:
             return links.found
-        opened = frozenset[str]()
-        while links.submodules - opened:
-            opened |= links.submodules
-            content = place.pinned or workspace.content(self._commit)
-            key = (content.repository, content.commit, opened)
+        included = frozenset[str]()
+        while links.submodules - included:
+            included |= links.submodules
+            content = opened.pinned_commit or workspace.content(self._commit)
+            key = (content.repository, content.commit, included)
             if key not in self._trees:
-                self._trees[key] = with_submodules(workspace, content, place.tree, opened)
-            links = self._call(unit, requires, self._trees[key], place.path) or Links()
+                self._trees[key] = with_submodules(workspace, content, opened.tree, included)
+            links = self._analyze(unit, requires, self._trees[key], opened.path) or Links()
         return links.found
 
-    def _call(
+    def _analyze(
         self, unit: RenderedUnit, analyze: Callable[[UnitDirectory], _T], tree: SourceTree, path: str
     ) -> _T | None:
         resolved = tree.resolve(path).path
@@ -192,21 +198,23 @@ def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, su
     """Return a tree in which some submodules are directories. One that is unavailable stays a submodule."""
     assert content.clones is not None
     entries = dict(tree.entries.items())
-    owners: dict[str, Repository] = {}
-    for clone in content.clones.find(content.commit, tree.entries, sorted(submodules & tree.entries.keys()))[1:]:
+    repository_of_blob: dict[str, Repository] = {}
+    existing = sorted(submodules & tree.entries.keys())
+    _top_level, *clones = content.clones.find(content.commit, tree.entries, existing)
+    for clone in clones:
         if isinstance(clone, UnavailableSubmodule):
             continue  # the unit cannot be checked out, and reports that when it starts
         del entries[clone.path]
         with ObjectReader(clone.repository) as objects:
             for path, entry in objects.tree(clone.commit).items():
                 entries[posixpath.join(clone.path, path)] = entry
-                owners[entry.oid] = clone.repository
+                repository_of_blob[entry.oid] = clone.repository
 
     def read_blobs(oids: Iterable[str]) -> Mapping[str, bytes]:
         wanted = set(oids)
-        blobs = dict(tree.read_blobs(wanted - owners.keys()))
-        for oid in wanted & owners.keys():
-            with ObjectReader(owners[oid]) as objects:
+        blobs = dict(tree.read_blobs(wanted - repository_of_blob.keys()))
+        for oid in wanted & repository_of_blob.keys():
+            with ObjectReader(repository_of_blob[oid]) as objects:
                 blobs |= objects.read_many([oid])
         return blobs
 
