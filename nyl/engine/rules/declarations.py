@@ -68,24 +68,18 @@ def find_lineage(
         C  deletes `store`                    3. The removal is the pair (B, C).
     """
     tip = next(iter(graph))
-    searched, found = _search_back(unit, graph, declared)
-    roots = tuple(commit for commit in searched if commit not in found and not graph[commit])
-
-    for commit in reversed(searched):
-        if commit in found or not declared(commit):
-            continue
-        parents = {parent: declared(parent) for parent in graph[commit]}
-        if continuation := _continuation(unit, declared(commit), parents, found):
-            found[commit] = continuation
+    searched, last_selected = _search_back(unit, graph, declared)
+    roots = tuple(commit for commit in searched if commit not in last_selected and not graph[commit])
+    found = _follow_forward(unit, graph, declared, searched, last_selected)
     if tip in found:
         return Lineage(newest={tip: found[tip]}, roots=roots)
 
-    edges = _disappearances(tip, graph, searched, found)
-    newest = {parent: found[parent] for parent, _ in edges}
+    disappearances = _disappearances(tip, graph, searched, found)
+    newest = {parent: found[parent] for parent, _ in disappearances}
     # Merging a branch that predates the removal does not remove the unit again. The other parents of a merge therefore
     # count only if no commit has lost the unit from its first parent.
-    from_first_parents = [(parent, commit) for parent, commit in edges if graph[commit][0] == parent]
-    return Lineage(newest=newest, removals=tuple(from_first_parents or edges), roots=roots)
+    from_first_parents = [(parent, child) for parent, child in disappearances if graph[child][0] == parent]
+    return Lineage(newest=newest, removals=tuple(from_first_parents or disappearances), roots=roots)
 
 
 def selected_declaration(unit: str, declarations: Iterable[Declaration]) -> Declaration | None:
@@ -151,15 +145,17 @@ class RecordedKinds(Struct, frozen=True):
         document = self.with_policy(document)
         has_retain = policy_of(document.resolved_spec) is DeletionPolicy.RETAIN
         deletion = document.deletion
-        if deletion is not None and deletion.intent is DeletionIntent.TEARDOWN:
+        if deletion is None:
+            destroys = not has_retain and self.tears_down(document)
+        else:
+            destroys = deletion.intent is DeletionIntent.TEARDOWN
+        if destroys:
             return LeavingEffect.TEARDOWN
         # DECOMMISSION is `nyl teardown --all`. It releases the units that it does not destroy, even those with Retain.
         if deletion is not None and deletion.reason is DeletionReason.DECOMMISSION:
             return LeavingEffect.RELEASE
         if has_retain:
             return LeavingEffect.RETAIN
-        if deletion is None and self.tears_down(document):
-            return LeavingEffect.TEARDOWN
         # `forwardOnly` keeps a unit, such as a migration, from running at a commit older than its receipt's. A rollback
         # may remove such a unit, and without the receipt, it would later run in any version. If the driver has a field
         # of that name, the field has the driver's meaning instead.
@@ -227,9 +223,9 @@ def follows_source(document: DesiredUnit) -> bool:
     incarnation (no uid), or once the teardown was requested or started (`is_permitted`).
     """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
-    if state_without_hold is LifecycleState.RETAINED and spared_since(document) is None:
-        return False
-    return document.unit.uid is not None and not is_permitted(document)
+    is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
+    has_incarnation = document.unit.uid is not None
+    return not is_permanent_tombstone and has_incarnation and not is_permitted(document)
 
 
 def spared_since(document: DesiredUnit) -> str | None:
@@ -268,6 +264,24 @@ def _search_back(
     return searched, found
 
 
+def _follow_forward(
+    unit: str,
+    graph: Mapping[str, Sequence[str]],
+    declared: Callable[[str], Sequence[Declaration]],
+    searched: Sequence[str],
+    last_selected: Mapping[str, Declaration],
+) -> dict[str, Declaration]:
+    """Add the unit's declarations in the later commits, in which it was renamed or the environment deselected it."""
+    found = dict(last_selected)
+    for commit in reversed(searched):
+        if commit in found or not declared(commit):
+            continue
+        parents = {parent: declared(parent) for parent in graph[commit]}
+        if continuation := _continuation(unit, declared(commit), parents, found):
+            found[commit] = continuation
+    return found
+
+
 def _continuation(
     unit: str,
     declarations: Sequence[Declaration],
@@ -286,7 +300,8 @@ def _continuation(
         if own is not None:
             previous.append(own)
         other_units += [each for each in documents if each != own]
-    return _safest(new for new in declarations if any(_is_same_unit(new, old, other_units) for old in previous))
+    matches = (new for new in declarations if any(_is_same_unit(new, old, other_units) for old in previous))
+    return _safest(matches)
 
 
 def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Declaration]) -> bool:

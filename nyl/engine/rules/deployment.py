@@ -38,13 +38,13 @@ def undeployed_units(
     A new promotion, or the return from a hotfix, starts a new list. Otherwise the list only shrinks, so that a later
     change does not make a deployed promotion incomplete.
     """
-    recorded = stored.undeployed_units if stored else None
+    previous = stored.undeployed_units if stored else None
     if sequence is None:
-        return recorded
+        return previous
     is_new_promotion = stored is None or sequence != stored.applied_promotion_sequence
-    if recorded is None or is_new_promotion or replaces_hotfix:
+    if previous is None or is_new_promotion or replaces_hotfix:
         return tuple(sorted(outdated))
-    return tuple(sorted(set(recorded).intersection(outdated)))
+    return tuple(sorted(set(previous).intersection(outdated)))
 
 
 def lagging_units(snapshot: StateSnapshot, record: EnvironmentRecord, results: Results) -> tuple[str, ...]:
@@ -66,7 +66,8 @@ def _is_lagging(snapshot: StateSnapshot, record: EnvironmentRecord, name: str) -
     if observed.receipt.execution_key != desired.execution_key or has_held_change:
         return True
     # A hotfix with --source leaves `undeployed_units` as it is. A listed unit with its commit was deployed anyway.
-    return name in (record.undeployed_units or ()) and desired.source_commit != record.source_commit
+    is_listed_as_undeployed = name in (record.undeployed_units or ())
+    return is_listed_as_undeployed and desired.source_commit != record.source_commit
 
 
 def deployment_problem(snapshot: StateSnapshot) -> DeploymentProblem | None:

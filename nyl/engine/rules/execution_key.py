@@ -169,21 +169,24 @@ def with_followed_runs(
     runs = {}
     for address, producer in producers.items():
         name = str(address)
-        if receipt is None or receipt.execution_key != key:
-            runs[name] = outputs_run(producer)
-            continue
-        recorded = (receipt.dependency_runs or {}).get(name)
-        if recorded is None:
-            # nyl did not know of this producer when the unit ran. The unit read its resources anyway, so it runs
-            # again only if they have changed since.
-            if _missed_change(receipt, producer):
-                runs[name] = outputs_run(producer)
-        elif recorded == producer.run:
-            # nyl 0.5.0 records the producer's latest run, after which the reader cannot have missed a change.
-            runs[name] = producer.run
-        else:
-            runs[name] = outputs_run(producer)
+        run = _run_to_record(name, producer, receipt, key)
+        if run is not None:
+            runs[name] = run
     return structs.replace(inputs, dependency_runs={**inputs.dependency_runs, **runs}) if runs else inputs
+
+
+def _run_to_record(producer_name: str, producer: Receipt, reader: Receipt | None, reader_key: str) -> str | None:
+    if reader is None or reader.execution_key != reader_key:
+        return outputs_run(producer)
+    recorded_run = (reader.dependency_runs or {}).get(producer_name)
+    if recorded_run is None:
+        # nyl did not know of this producer when the unit ran. The unit read its resources anyway, so it runs
+        # again only if they have changed since.
+        return outputs_run(producer) if _missed_change(reader, producer) else None
+    if recorded_run == producer.run:
+        # nyl 0.5.0 records the producer's latest run, after which the reader cannot have missed a change.
+        return producer.run
+    return outputs_run(producer)
 
 
 def outputs_run(receipt: Receipt) -> str:
@@ -224,16 +227,16 @@ def as_last_executed(
     outputs anyway, so a receipt is still right if these producers have not run since. `derived` has their receipts.
     """
     receipt = observed.receipt if observed else None
-    executed = last_success(recorded, observed) if recorded and derived else None
-    if executed is None or receipt is None:
+    last_deployed = last_success(recorded, observed) if recorded and derived else None
+    if last_deployed is None or receipt is None:
         return resolved_spec
-    known_keys = set(dependency_keys(executed.resolved_spec).values())
+    known_keys = set(dependency_keys(last_deployed.resolved_spec).values())
     ran_before = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
     added_keys = {producer.execution_key for producer in ran_before} - known_keys
     if not added_keys:
         return resolved_spec
-    earlier = without_reruns(resolved_spec, added_keys)
-    return earlier if execution_key(driver, earlier, inputs) == receipt.execution_key else resolved_spec
+    earlier_spec = without_reruns(resolved_spec, added_keys)
+    return earlier_spec if execution_key(driver, earlier_spec, inputs) == receipt.execution_key else resolved_spec
 
 
 def differs_only_in_unused_files(
@@ -278,24 +281,17 @@ def changed_inputs(
         return None
     if receipt.execution_key != recorded.execution_key:
         return None
-    other = list(_variable_differences(recorded.inputs, inputs))
-    if promoted is not None:
-        old = substitute(recorded.spec, dict(_values_at(recorded.resolved_spec, promoted)))
-        new = substitute(spec, promoted)
+    if promoted is None:
+        old_spec, new_spec = recorded.resolved_spec, spec
+        other = _other_differences(driver, spec, inputs, recorded, receipt)
     else:
-        old = recorded.resolved_spec
-        new = spec
-        if recorded.inputs.fingerprint != inputs.fingerprint:
-            # A driver with `complete`, as for a Kubernetes publication, supplies the fingerprint itself by rendering.
-            subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
-            other.insert(0, f"{subject} changed")
-        other += _dependency_differences(dependency_keys(old), dependency_keys(new))
-        if not other and (reason := rerun_reason(inputs, receipt)):
-            other.append(reason)
+        previously_promoted = dict(_values_at(recorded.resolved_spec, promoted))
+        old_spec, new_spec = substitute(recorded.spec, previously_promoted), substitute(spec, promoted)
+        other = list(_variable_differences(recorded.inputs, inputs))
     if receipt.behavior_version != driver.behavior_version:
         other.append(f"driver behavior version changed from {receipt.behavior_version} to {driver.behavior_version}")
-    before = keyed_spec(driver, old, recorded.inputs.sources)
-    after = keyed_spec(driver, new, inputs.sources)
+    before = keyed_spec(driver, old_spec, recorded.inputs.sources)
+    after = keyed_spec(driver, new_spec, inputs.sources)
     # Each field is a sign and a JSON pointer, such as `~/command`.
     fields = tuple(_field_differences(before, after, ""))
     values = tuple(
@@ -303,6 +299,22 @@ def changed_inputs(
         for pointer in (field[1:] for field in fields)
     )
     return Explanation(fields, tuple(_file_differences(recorded.inputs, inputs)), tuple(other), values)
+
+
+def _other_differences(
+    driver: Driver, spec: Mapping[str, Any], inputs: InputRecord, recorded: DesiredUnit, receipt: Receipt
+) -> list[str]:
+    """Describe the changes to a resolved unit's fingerprint, environment variables and `rerun` dependencies."""
+    differences = list[str]()
+    if recorded.inputs.fingerprint != inputs.fingerprint:
+        # A driver with `complete`, as for a Kubernetes publication, supplies the fingerprint itself by rendering.
+        subject = "the target's source files" if hasattr(driver, "complete") else "the fingerprint's output"
+        differences.append(f"{subject} changed")
+    differences += _variable_differences(recorded.inputs, inputs)
+    differences += _dependency_differences(dependency_keys(recorded.resolved_spec), dependency_keys(spec))
+    if not differences and (reason := rerun_reason(inputs, receipt)):
+        differences.append(reason)
+    return differences
 
 
 def _variable_differences(before: InputRecord, after: InputRecord) -> Iterator[str]:

@@ -277,34 +277,37 @@ def _was_tombstone(document: DesiredUnit) -> bool:
 
 
 def _pending_change(
-    document: DesiredUnit, wanted: HeldDeclaration, recorded: PendingChange | None
+    document: DesiredUnit, declared: HeldDeclaration, previous: PendingChange | None
 ) -> PendingChange | None:
-    """Return the removal, new kind or new execution key that waits for a hold. `recorded` is the previous result."""
-    if wanted.kind is None:
+    """Return the removal, new kind or new execution key that waits for a hold. `previous` is the stored change."""
+    if declared.kind is None:
         has_already_left = document.deletion is not None or _was_tombstone(document)
         if has_already_left:
             return None
-        return _earliest(recorded, PendingChange(wanted.source_commit, deletion=DeletionReason.OMISSION))
-    if wanted.kind != (document.unit.api_version, document.unit.kind):
-        return _earliest(recorded, PendingChange(wanted.source_commit, deletion=DeletionReason.KIND_CHANGE))
-    if wanted.key is None:
-        # Without a key, a recorded update is kept. A recorded deletion is not, because the unit is declared again.
-        return recorded if recorded and recorded.deletion is None else None
-    if wanted.key == document.execution_key:
+        return _earliest(previous, PendingChange(declared.source_commit, deletion=DeletionReason.OMISSION))
+    if declared.kind != (document.unit.api_version, document.unit.kind):
+        return _earliest(previous, PendingChange(declared.source_commit, deletion=DeletionReason.KIND_CHANGE))
+    if declared.key is None:
+        # The new key is unknown, so keep a stored update. Drop a stored deletion, because the unit is declared again.
+        return previous if previous and previous.deletion is None else None
+    if declared.key == document.execution_key:
         return None
-    return _earliest(recorded, PendingChange(wanted.source_commit, wanted.key))
+    return _earliest(previous, PendingChange(declared.source_commit, declared.key))
 
 
-def _earliest(recorded: PendingChange | None, found: PendingChange) -> PendingChange:
-    """Prefer the recorded change if it is equivalent, to keep the commit at which it first appeared."""
-    same = recorded and (recorded.execution_key, recorded.deletion) == (found.execution_key, found.deletion)
-    return recorded if recorded and same else found
+def _earliest(previous: PendingChange | None, found: PendingChange) -> PendingChange:
+    """Prefer the previous change if it is equivalent, to keep the commit at which it first appeared."""
+    if previous is not None and (previous.execution_key, previous.deletion) == (found.execution_key, found.deletion):
+        return previous
+    return found
 
 
-def _pending_creation(wanted: HeldDeclaration, recorded: PendingChange | None) -> PendingChange | None:
-    if wanted.kind is None:
+def _pending_creation(declared: HeldDeclaration, previous: PendingChange | None) -> PendingChange | None:
+    if declared.kind is None:
         return None
-    return recorded if wanted.key is None else _earliest(recorded, PendingChange(wanted.source_commit, wanted.key))
+    if declared.key is None:
+        return previous
+    return _earliest(previous, PendingChange(declared.source_commit, declared.key))
 
 
 def _describe_pending(deletion: DeletionReason | None) -> str:

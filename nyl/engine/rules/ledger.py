@@ -191,8 +191,8 @@ class Ledger(Struct, dict=True):
     def is_held(self, unit: str) -> bool:
         """Return whether a hold, recorded or sent to this run, freezes the unit."""
         document = self.snapshot.desired.get(unit)
-        sent = unit in self.holds or self.moved_from(unit) in self.holds
-        return sent or (document is not None and document.lifecycle is LifecycleState.HELD)
+        has_received_hold = unit in self.holds or self.moved_from(unit) in self.holds
+        return has_received_hold or (document is not None and document.lifecycle is LifecycleState.HELD)
 
     def hold_reason(self, unit: str) -> str:
         """Return the reason of a unit's hold, or "". A recorded hold takes precedence over one sent to this run."""
@@ -280,10 +280,11 @@ class Ledger(Struct, dict=True):
         if not self.renames:
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
+        new_names = self.renames.values()
+        renamed = with_replaced_attempts(renamed, snapshot, new_names)
         # The record that a rename replaces may be held; its hold applies to the renamed unit.
-        replaced = (snapshot.desired[new] for new in self.renames.values() if new in snapshot.desired)
+        replaced = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         holds = {document.unit.name: document.hold for document in replaced if document.hold}
-        renamed = with_replaced_attempts(renamed, snapshot, self.renames.values())
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=holds | self.holds)
 
 
@@ -306,10 +307,10 @@ def find_renames(
         return {}
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
-    started_from = _names_before_dead_runs(state, dead, desired)
+    name_before_dead_run = _names_before_dead_runs(state, dead, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
-        moves += [(old, name) for old in _declared_old_names(unit, leaving, started_from.get(name))]
+        moves += [(old, name) for old in _declared_old_names(unit, leaving, name_before_dead_run.get(name))]
 
     unmatched_new = [units[name] for name in sorted(free_names - {new for _, new in moves})]
     unmatched_old = sorted(leaving.keys() - {old for old, _ in moves})
@@ -358,13 +359,12 @@ def written_documents(
 ) -> tuple[Mapping[str, DesiredUnit | None], Mapping[str, ObservedUnit | None]]:
     """Return the documents that differ from the snapshot, with None for deleted ones."""
     before = ledger.snapshot
-    dropped = ledger.dropped
-    desired: dict[str, DesiredUnit | None] = {
-        name: None for name in dropped if name in before.desired and name not in ledger.desired
-    }
+    deleted = (name for name in ledger.dropped if name in before.desired and name not in ledger.desired)
+    desired: dict[str, DesiredUnit | None] = dict.fromkeys(deleted)
     latest = {name: without_void_attempts(doc, ledger.observed_of(name)) for name, doc in ledger.desired.items()}
     desired |= {name: doc for name, doc in latest.items() if before.desired.get(name) != doc}
-    observed: dict[str, ObservedUnit | None] = {name: None for name in dropped if name in before.observed}
+
+    observed: dict[str, ObservedUnit | None] = {name: None for name in ledger.dropped if name in before.observed}
     results = {name: result.observed for name, result in ledger.results.items() if not result.removed}
     for name, result in results.items():
         # A missing document counts as an empty one, so an empty result creates no file.
@@ -380,15 +380,15 @@ def with_renames(transition: Transition, ledger: Ledger) -> Transition:
     renamed = ledger.snapshot
     if stored is None:
         return transition
-    moved = ledger.renames.values()
+    new_names = ledger.renames.values()
     observations = {
-        unit: {**renamed.observations.get(unit, {}), **transition.observations.get(unit, {})} for unit in moved
+        unit: {**renamed.observations.get(unit, {}), **transition.observations.get(unit, {})} for unit in new_names
     }
     return replace(
         transition,
         desired=changed_documents(stored.desired, {**renamed.desired, **transition.desired}),
         observed=changed_documents(stored.observed, {**renamed.observed, **transition.observed}),
-        artifacts={**transition.artifacts, **{unit: ledger.facts_of(unit).artifacts for unit in moved}},
+        artifacts={**transition.artifacts, **{unit: ledger.facts_of(unit).artifacts for unit in new_names}},
         observations={**transition.observations, **observations},
         attestations=changed_documents(stored.attestations, {**renamed.attestations, **transition.attestations}),
     )
@@ -450,17 +450,18 @@ def _names_before_dead_runs(
     return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
 
 
-def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], started_from: str | None) -> list[str]:
-    """Return the leaving units that a unit's `movedFrom` lists and that have an incarnation, or else the last one.
-
-    `started_from` is the unit's stored name according to a dead run.
-    """
+def _declared_old_names(
+    unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], name_before_dead_run: str | None
+) -> list[str]:
+    """Return the leaving units that a unit's `movedFrom` lists."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
+    if listed:
+        with_incarnation = [old for old in listed if leaving[old].unit.uid]
+        return with_incarnation or [listed[-1]]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
-    if not listed and started_from is not None and started_from in leaving:
-        return [started_from]
-    with_incarnation = [old for old in listed if leaving[old].unit.uid]
-    return with_incarnation or listed[-1:]
+    if name_before_dead_run is not None and name_before_dead_run in leaving:
+        return [name_before_dead_run]
+    return []
 
 
 def _units_sharing_a_name(
@@ -471,16 +472,17 @@ def _units_sharing_a_name(
     if not candidates or document.unit.uid is None:
         return []
 
-    def having(names: Iterable[str]) -> list[RenderedUnit]:
-        return [unit for unit in candidates if not {unit.name, *unit.former_names}.isdisjoint(names)]
+    def candidates_with(names: Iterable[str]) -> list[RenderedUnit]:
+        return [unit for unit in candidates if {unit.name, *unit.former_names}.intersection(names)]
 
-    found = having(former_names(document))
+    if found := candidates_with(former_names(document)):
+        return found
     # The source history reveals a rename that the environment skipped. It is not searched for a tombstone, unless that
     # was only *spared*: a commit such as a hotfix lacks the unit, but did not remove it.
-    is_retained_for_good = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
-    if found or history is None or is_retained_for_good:
-        return found
-    return having(history(document) or ())
+    is_permanent_tombstone = document.lifecycle is LifecycleState.RETAINED and spared_since(document) is None
+    if history is None or is_permanent_tombstone:
+        return []
+    return candidates_with(history(document) or ())
 
 
 def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, ownership_set: Collection[str]) -> bool:

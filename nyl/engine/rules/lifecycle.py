@@ -97,9 +97,10 @@ def _decide_active(
         return LifecycleTransition(LifecycleChange.KEPT, document)
     if not has_incarnation:
         return LifecycleTransition(LifecycleChange.DROPPED, None)
-    reason = DeletionReason.KIND_CHANGE if is_declared else DeletionReason.OMISSION
-    change = LifecycleChange.KIND_CHANGED if is_declared else LifecycleChange.LEFT
-    return LifecycleTransition(change, mark_deleting(document, reason, effect))
+    if is_declared:
+        deleting = mark_deleting(document, DeletionReason.KIND_CHANGE, effect)
+        return LifecycleTransition(LifecycleChange.KIND_CHANGED, deleting)
+    return LifecycleTransition(LifecycleChange.LEFT, mark_deleting(document, DeletionReason.OMISSION, effect))
 
 
 def _decide_deleting(document: DesiredUnit, *, is_same_kind: bool) -> LifecycleTransition:
@@ -139,11 +140,11 @@ def is_partly_removed(document: DesiredUnit, observed: ObservedUnit | None) -> b
     """
     if observed is None or not is_in_progress(document):
         return False
-    is_waiting = observed.teardown is not None
+    continues_later = observed.teardown is not None
     condition = observed.condition
     if condition is None or condition.work != Work.TEARDOWN:
-        return is_waiting
-    return is_waiting or condition.category == FailureCategory.EXECUTION
+        return continues_later
+    return continues_later or condition.category == FailureCategory.EXECUTION
 
 
 def is_permitted(document: DesiredUnit) -> bool:

@@ -44,8 +44,9 @@ def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
 
 def lasting_holds(run: LocalRun, latest: StateSnapshot) -> dict[str, Hold]:
     """Return the holds that a local run recorded, and that the `latest` local state still has."""
-    before, after, remaining = map(_holds, (run.before, run.after, latest))
-    return {unit: hold for unit, hold in after.items() if unit not in before and remaining.get(unit) == hold}
+    before, after, now = map(_holds, (run.before, run.after, latest))
+    added = {unit: hold for unit, hold in after.items() if unit not in before}
+    return {unit: hold for unit, hold in added.items() if now.get(unit) == hold}
 
 
 def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed: frozenset[str]) -> list[str]:
@@ -103,10 +104,12 @@ def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
     earlier_uids = {document.unit.uid for document in run.before.desired.values()}
     uid_after = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
     for unit, document in run.before.desired.items():
-        if document.unit.uid is None or document.unit.uid in uid_after.values():
+        still_exists = document.unit.uid in uid_after.values()
+        if document.unit.uid is None or still_exists:
             continue
         # Skip a name that another existing unit was renamed to. The importing run repeats that rename.
-        if unit not in uid_after or uid_after[unit] not in earlier_uids:
+        is_taken_by_renamed_unit = unit in uid_after and uid_after[unit] in earlier_uids
+        if not is_taken_by_renamed_unit:
             yield unit, document
 
 
