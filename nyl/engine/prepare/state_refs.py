@@ -18,18 +18,23 @@ ALLOW_STATE_PUSH_VARIABLE = "NYL_ALLOW_STATE_PUSH"
 
 _DEFAULT_STATE = re.compile(r"refs/heads/nyl/([^/]+)/(desired|observed)")
 _DEFAULT_COORDINATION = "refs/nyl/"
-_NAMED_BY_MIRRORING = ("refs/remotes/", "refs/nyl-")
+_MIRROR_PUSH_PREFIXES = ("refs/remotes/", "refs/nyl-")
 
 
 def state_push_error(pushed: PushedRef, environments: Iterable[StateRefs]) -> NylError | None:
     """Return NYL-PUSH-OF-STATE for a push to a declared or default state or coordination ref."""
-    owner = describe_state_ref(pushed.ref, environments)
-    if owner is None:
+    description = describe_state_ref(pushed.ref, environments)
+    if description is None:
         return None
-    action = "delete" if pushed.new is None else "create" if pushed.old is None else "change"
+    if pushed.new is None:
+        action = "delete"
+    elif pushed.old is None:
+        action = "create"
+    else:
+        action = "change"
     return NylError(
         Code.PUSH_OF_STATE,
-        f"The push would {action} {pushed.ref}, {owner}. Only nyl may write this ref.",
+        f"The push would {action} {pushed.ref}, {description}. Only nyl may write this ref.",
         "use `nyl state`, `nyl lease break` or `nyl recover` instead; to override this check, set "
         f"{ALLOW_STATE_PUSH_VARIABLE}=1 for this push",
     )
@@ -40,13 +45,14 @@ def mirror_push_error(refs: Sequence[PushedRef]) -> NylError | None:
 
     Git does not pass those deletions to hooks, so a mirror push is detected by the remote-tracking refs in it.
     """
-    found = next((push.ref for push in refs if push.new is not None and push.ref.startswith(_NAMED_BY_MIRRORING)), None)
-    if found is None:
+    written_refs = (push.ref for push in refs if push.new is not None)
+    mirrored_ref = next((ref for ref in written_refs if ref.startswith(_MIRROR_PUSH_PREFIXES)), None)
+    if mirrored_ref is None:
         return None
     return NylError(
         Code.PUSH_OF_STATE,
-        f"The push includes {found} and appears to be `git push --mirror`, which deletes every state ref that has no "
-        "local branch.",
+        f"The push includes {mirrored_ref} and appears to be `git push --mirror`, which deletes every state ref that "
+        "has no local branch.",
         f"use `git push --all` or push branches by name; to override this check, set {ALLOW_STATE_PUSH_VARIABLE}=1 "
         "for this push",
     )
@@ -54,17 +60,19 @@ def mirror_push_error(refs: Sequence[PushedRef]) -> NylError | None:
 
 def may_store_state_at(environment: StateRefs, url: str) -> bool:
     """Return whether the environment stores its state at `url` or in the project's repository."""
-    place = environment.location.repository
-    return place is None or comparable_url(url) in spellings(place, None)
+    state_repository = environment.location.repository
+    if state_repository is None:
+        return True
+    return comparable_url(url) in spellings(state_repository, own_url=None)
 
 
 def describe_state_ref(ref: str, environments: Iterable[StateRefs]) -> str | None:
     """Describe a declared or default state or coordination ref. Return None for other refs."""
-    for refs in environments:
-        if ref in refs.state:
-            return f"a state ref of {refs.environment}"
-        if refs.is_coordination(ref):
-            return f"a coordination ref of {refs.environment}"
+    for state_refs in environments:
+        if ref in state_refs.state:
+            return f"a state ref of {state_refs.environment}"
+        if state_refs.is_coordination(ref):
+            return f"a coordination ref of {state_refs.environment}"
     if ref.startswith(PREVIEW_REFS):
         return f"the state ref of preview {ref.removeprefix(PREVIEW_REFS)}"
     match = _DEFAULT_STATE.fullmatch(ref)
@@ -86,11 +94,13 @@ class StateBranches(Struct, frozen=True):
 
     def refusal(self, repository: RepositoryLocation | None, branch: str) -> NylError | None:
         """Return NYL-URL-REFUSED if a publication branch is, or conflicts with, a state branch."""
-        urls = spellings(repository, self.own_url)
-        states = [
-            refs for refs in self.environments if not urls.isdisjoint(spellings(refs.location.repository, self.own_url))
-        ]
-        conflict = _describe_conflict(full_ref(branch), states)
+        publication_urls = spellings(repository, self.own_url)
+        in_same_repository: list[StateRefs] = []
+        for state_refs in self.environments:
+            state_urls = spellings(state_refs.location.repository, self.own_url)
+            if publication_urls & state_urls:
+                in_same_repository.append(state_refs)
+        conflict = _describe_conflict(full_ref(branch), in_same_repository)
         if conflict is None:
             return None
         return NylError(
@@ -100,12 +110,13 @@ class StateBranches(Struct, frozen=True):
         )
 
 
-def _describe_conflict(ref: str, states: Sequence[StateRefs]) -> str | None:
-    owner = describe_state_ref(ref, states)
-    if owner is not None:
-        return f"is {owner} and cannot be used for manifests"
-    for refs in states:
-        own = refs.colliding(ref)
-        if own is not None:
-            return f"conflicts with {own} of {refs.environment}, because Git does not allow one ref under another"
+def _describe_conflict(ref: str, environments: Sequence[StateRefs]) -> str | None:
+    description = describe_state_ref(ref, environments)
+    if description is not None:
+        return f"is {description} and cannot be used for manifests"
+    for state_refs in environments:
+        colliding_ref = state_refs.colliding(ref)
+        if colliding_ref is not None:
+            name = state_refs.environment
+            return f"conflicts with {colliding_ref} of {name}, because Git does not allow one ref under another"
     return None

@@ -35,7 +35,7 @@ from nyl.project.loading.environments import build_preview
 from nyl.project.resources import PREVIEW_REFS, Environment, ProjectIdentity, StateLocation
 from nyl.state.admin.local import check_published
 from nyl.state.model.coordination import is_foreign, stored_location
-from nyl.state.model.documents import Data, PreviewRecord, StateRecord
+from nyl.state.model.documents import Data, DesiredUnit, PreviewRecord, StateRecord
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.fetcher import RefPatterns, StateFetcher
 from nyl.state.store import StateParts, StateStore
@@ -55,11 +55,12 @@ _CI_MARKERS = (
 )
 _CI_URLS = ("CI_JOB_URL", "BUILD_URL", "CIRCLE_BUILD_URL", "BUILDKITE_BUILD_URL", "CODEBUILD_BUILD_URL")
 
-_DEFAULT = StateLocation.usual("*")
-_DEFAULT_REFS = RefPatterns((_DEFAULT.desired_ref, _DEFAULT.observed_ref), (f"{_DEFAULT.coordination_prefix}/*",))
+_ANY_DEFAULT = StateLocation.usual("*")
+_COORDINATION_REFS = f"{_ANY_DEFAULT.coordination_prefix}/*"
+_DEFAULT_REFS = RefPatterns(tips=(_ANY_DEFAULT.desired_ref, _ANY_DEFAULT.observed_ref), complete=(_COORDINATION_REFS,))
 """The refs of every state at a default location, whether or not its environment is declared."""
-_PREVIEWS = RefPatterns((f"{PREVIEW_REFS}*",), _DEFAULT_REFS.complete)
-_NOT_OWN = (Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_FOREIGN)
+_PREVIEWS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
+_GONE_OR_FOREIGN = (Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_FOREIGN)
 
 ReadState = tuple[StateStore, StateSnapshot]
 
@@ -69,17 +70,18 @@ class States(Struct, dict=True):
 
     workspace: Workspace
     _stores: dict[str, StateStore] = {}
-    _batch: frozenset[str] | None = frozenset()
-    """The environments that every fetch includes; None for all, even undeclared ones."""
-    _batch_stores: dict[str, StateStore] = {}
+    _batched_names: frozenset[str] = frozenset()
+    _batches_all: bool = False
+    _stores_for_patterns: dict[str, StateStore] = {}
 
     def batch(self, names: Iterable[str]) -> None:
         """Include these environments in every later fetch from their repository."""
-        self._batch = frozenset(names)
+        self._batched_names = frozenset(names)
+        self._batches_all = False
 
     def batch_all(self) -> None:
         """Include all environments in every later fetch from their repository, even undeclared ones."""
-        self._batch = None
+        self._batches_all = True
 
     def invalidate(self) -> None:
         """Make the next read fetch again."""
@@ -90,7 +92,7 @@ class States(Struct, dict=True):
 
         An environment outside the batch extends it to all, so that further reads need no fetch.
         """
-        if self._batch is not None and environment.name not in self._batch:
+        if not self._is_batched(environment.name):
             self.batch_all()
         store = self.store(environment)
         return store, store.read(cached=True)
@@ -110,25 +112,23 @@ class States(Struct, dict=True):
     def undeclared_locations(self) -> dict[str, StateLocation]:
         """List the default state refs on the remote that belong to no declared environment, by environment name."""
         declared = self.workspace.worktree.declared
-        used = {environment.state.desired_ref for environment in declared.values()}
-        locations = self.default_locations().items()
-        return {name: each for name, each in locations if name not in declared and each.desired_ref not in used}
+        return _without_declared(self.default_locations(), declared)
 
     def undeclared_states(self) -> dict[str, StateLocation]:
         """Like `undeclared_locations`, but only this project's live states. Offline, list those already fetched."""
         self.batch_all()
         try:
-            locations = self._fetched_undeclared() if self.workspace.is_local else self.undeclared_locations()
+            locations = self._undeclared_in_clone() if self.workspace.is_local else self.undeclared_locations()
         except NylError:
-            return self._fetched_undeclared()
-        return {name: location for name, location in locations.items() if self._is_own(name, location)}
+            return self._undeclared_in_clone()
+        return {name: location for name, location in locations.items() if self._may_be_own(name, location)}
 
-    def _is_own(self, name: str, location: StateLocation) -> bool:
+    def _may_be_own(self, name: str, location: StateLocation) -> bool:
         """Return False for a state that was deleted or moved, or belongs to another project. It may be unreadable."""
         try:
             self.snapshot_at(name, location)
         except NylError as error:
-            return error.diagnostic.code not in _NOT_OWN
+            return error.diagnostic.code not in _GONE_OR_FOREIGN
         return True
 
     def snapshot_at(self, name: str, location: StateLocation) -> StateSnapshot:
@@ -138,29 +138,29 @@ class States(Struct, dict=True):
         store.check_project(snapshot)
         return snapshot
 
-    def _fetched_undeclared(self) -> dict[str, StateLocation]:
+    def _undeclared_in_clone(self) -> dict[str, StateLocation]:
         repository = self.workspace.repository
         declared = self.workspace.worktree.declared
         remote = remote_name(repository)
         branches = refs_below(repository, f"refs/remotes/{remote}/nyl" if remote else "refs/heads/nyl")
-        listing = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
-        used = {environment.state.desired_ref for environment in declared.values()}
-        return {
-            name: location
-            for name, location in _default_locations(listing).items()
-            if name not in declared
-            and location.desired_ref not in used
-            and self.store_at(name, location).access.documents.is_live(listing[location.desired_ref])
-        }
+        tips = {f"refs/heads/nyl/{branch}": commit for branch, commit in branches.items()}
+        found: dict[str, StateLocation] = {}
+        for name, location in _without_declared(_default_locations(tips), declared).items():
+            documents = self.store_at(name, location).access.documents
+            if documents.is_live(tips[location.desired_ref]):
+                found[name] = location
+        return found
 
     def default_locations(self) -> dict[str, StateLocation]:
         """List the default state refs on the remote, by environment name."""
         remote = SourceRemote(self.workspace).refs
-        listing = self._fetcher.cached(remote, [_DEFAULT.desired_ref])
-        if listing is None and self._batch is None and isinstance(remote, Remote):
-            listing = self._fetcher.fetch(remote, _DEFAULT, RefPatterns((_DEFAULT.desired_ref,)))
-        elif listing is None:
-            listing = remote.list(_DEFAULT.desired_ref)
+        pattern = _ANY_DEFAULT.desired_ref
+        listing = self._fetcher.cached(remote, [pattern])
+        if listing is None:
+            if self._batches_all and isinstance(remote, Remote):
+                listing = self._fetcher.fetch(remote, _ANY_DEFAULT, RefPatterns(tips=(pattern,)))
+            else:
+                listing = remote.list(pattern)
         return _default_locations(listing)
 
     def previews(self) -> dict[str, ReadState | NylError]:
@@ -168,7 +168,8 @@ class States(Struct, dict=True):
         if self.workspace.is_local:
             return {}
         found: dict[str, ReadState | NylError] = {}
-        for name in sorted(filter(is_name, (ref.removeprefix(PREVIEW_REFS) for ref in self.preview_refs()))):
+        names = (ref.removeprefix(PREVIEW_REFS) for ref in self.preview_refs())
+        for name in sorted(filter(is_name, names)):
             try:
                 if state := self.preview(name):
                     found[name] = state
@@ -182,23 +183,29 @@ class States(Struct, dict=True):
         remote = own_remote(self.workspace)
         patterns = (*_PREVIEWS.tips, *_PREVIEWS.complete)
         listing = self._fetcher.cached(remote, patterns)
-        if listing is None and isinstance(remote, Remote):
-            return self._fetcher.fetch(remote, _DEFAULT, _PREVIEWS)
-        return remote.list(*patterns) if listing is None else listing
+        if listing is not None:
+            return listing
+        if isinstance(remote, Remote):
+            return self._fetcher.fetch(remote, _ANY_DEFAULT, _PREVIEWS)
+        return remote.list(*patterns)
 
     def readable_previews(self) -> list[StateSnapshot]:
         """Like `previews`, but report each error as a warning, so that a broken preview does not stop the command."""
         try:
             found = self.previews()
         except NylError as error:
-            self._skip("the previews", error)
+            self._warn_skipped("the previews", error)
             return []
+        snapshots: list[StateSnapshot] = []
         for name, state in found.items():
             if isinstance(state, NylError):
-                self._skip(f"preview {name}", state)
-        return [state[1] for state in found.values() if not isinstance(state, NylError)]
+                self._warn_skipped(f"preview {name}", state)
+            else:
+                _store, snapshot = state
+                snapshots.append(snapshot)
+        return snapshots
 
-    def _skip(self, what: str, error: NylError) -> None:
+    def _warn_skipped(self, what: str, error: NylError) -> None:
         cause = error.diagnostic
         self.workspace.listener(
             Diagnostic(Code.PREVIEW_SKIPPED, f"Skipped {what}: {cause.message}", cause.fix, Severity.WARNING)
@@ -234,8 +241,9 @@ class States(Struct, dict=True):
 
     def unchecked_at(self, environment: str, location: StateLocation) -> StateStore:
         """Open a state like `unchecked`, for an environment that need not be declared."""
-        opened = self._local_at if self.workspace.is_local else self.store_at
-        return opened(environment, location)
+        if self.workspace.is_local:
+            return self._local_at(environment, location)
+        return self.store_at(environment, location)
 
     def online(self, environment: Environment) -> StateStore:
         """Open the remote state, ignoring its local copy."""
@@ -244,7 +252,7 @@ class States(Struct, dict=True):
     def store_at(self, environment: str, location: StateLocation) -> StateStore:
         """Open the remote state at any location, ignoring its local copy."""
         workspace = self.workspace
-        url = _url(location)
+        url = _push_url(location)
         if url is None:
             return self._open(environment, location, own_remote(workspace))
         return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
@@ -255,23 +263,28 @@ class States(Struct, dict=True):
 
     @cached_property
     def _fetcher(self) -> StateFetcher:
-        return StateFetcher(self.workspace.repository.is_shallow, self._batched_refs)
+        return StateFetcher(omits_history=self.workspace.repository.is_shallow, companions=self._batched_refs)
+
+    def _is_batched(self, name: str) -> bool:
+        return self._batches_all or name in self._batched_names
 
     def _batched_refs(self, location: StateLocation) -> list[RefPatterns]:
         """Return the refs of the batched environments that share a location's repository."""
-        if self._batch == frozenset():
+        if not self._batches_all and not self._batched_names:
             return []
-        refs = [_DEFAULT_REFS] if self._batch is None and _url(location) is None else []
+        url = _push_url(location)
+        refs = [_DEFAULT_REFS] if self._batches_all and url is None else []
         for name, environment in self.workspace.worktree.environments.items():
-            if (self._batch is None or name in self._batch) and _url(environment.state) == _url(location):
-                if name not in self._batch_stores:
-                    self._batch_stores[name] = self.online(environment)
-                refs.append(self._stores.get(name, self._batch_stores[name]).access.patterns())
+            if self._is_batched(name) and _push_url(environment.state) == url:
+                if name not in self._stores_for_patterns:
+                    self._stores_for_patterns[name] = self.online(environment)
+                store = self._stores.get(name, self._stores_for_patterns[name])
+                refs.append(store.access.patterns())
         return refs
 
     def _local_at(self, name: str, location: StateLocation) -> StateStore:
         workspace = self.workspace
-        url = _url(location)
+        url = _push_url(location)
         if url is not None:
             original: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:
@@ -279,9 +292,8 @@ class States(Struct, dict=True):
         online = self._open(name, location, original)
         if not isinstance(original, Remote):
             return online
-        copy = LocalCopy(
-            original.repository, original.description, online.refs.state, online.access.seen.newest_known_tips
-        )
+        read_known_tips = online.access.seen.newest_known_tips
+        copy = LocalCopy(original.repository, original.description, followed=online.refs.state, seen=read_known_tips)
         return self._open(name, location, copy, is_local=True)
 
     def _open(
@@ -289,11 +301,11 @@ class States(Struct, dict=True):
     ) -> StateStore:
         workspace = self.workspace
         repository = remote.repository
-        is_own = repository is workspace.repository
+        is_project_repository = repository is workspace.repository
         parts = StateParts(
             repository=repository,
             remote=remote,
-            reader=workspace.objects if is_own else ObjectReader(repository),
+            reader=workspace.objects if is_project_repository else ObjectReader(repository),
             writer=CommitWriter(repository),
             cache=workspace.cache,
             clock=workspace.clock,
@@ -323,17 +335,19 @@ class WorkspaceOwner:
 
     def is_recorded(self, record: StateRecord) -> bool:
         """Return whether state.yaml has the project's current path and URL. Only `preview up` updates a preview's."""
-        return self._location.is_disposable or _identity(record) == project_identity(self._workspace)
+        is_preview = self._location.is_disposable
+        return is_preview or _recorded_project(record) == project_identity(self._workspace)
 
     def check(self, snapshot: StateSnapshot) -> None:
         """Raise NYL-STATE-FOREIGN if the state belongs to another project."""
         name = snapshot.environment
         commits = self._source_commits(snapshot)
+        in_project_repository = self._location.repository is None and "repository" not in snapshot.record.location
         owner = RecordedOwner(
-            _identity(snapshot.record) or ProjectIdentity(self._inferred_path(snapshot, commits)),
-            commits,
-            self._location.repository is None and "repository" not in snapshot.record.location,
-            lambda project: self._is_declared_by(project, name),
+            project=_recorded_project(snapshot.record) or ProjectIdentity(self._inferred_path(snapshot, commits)),
+            commits=commits,
+            in_own_repository=in_project_repository,
+            is_declared_by=lambda project: self._is_declared_by(project, name),
             is_empty=not (snapshot.desired or snapshot.runs),
         )
         conflict = self._ownership.conflict(owner)
@@ -350,20 +364,21 @@ class WorkspaceOwner:
             )
 
     def _source_commits(self, snapshot: StateSnapshot) -> tuple[str, ...]:
-        latest = snapshot.environment_record
+        record = snapshot.record
+        commits: list[str | None] = []
+        if record.preview:
+            commits.append(record.preview.source_commit)
+        if snapshot.environment_record:
+            commits.append(snapshot.environment_record.source_commit)
+        commits += (document.source_commit for document in snapshot.desired.values())
         runs = (run.record for run in snapshot.runs.values())
-        commits = (
-            snapshot.record.preview.source_commit if snapshot.record.preview else None,
-            latest.source_commit if latest else None,
-            *(document.source_commit for document in snapshot.desired.values()),
-            *(run.source_commit for run in runs if not is_foreign(run, self._location, snapshot.record)),
-            (snapshot.record.project or {}).get("commit"),
-        )
+        commits += (run.source_commit for run in runs if not is_foreign(run, self._location, record))
+        commits.append((record.project or {}).get("commit"))
         return tuple(dict.fromkeys(commit for commit in commits if commit and commit.strip("0")))
 
     def _inferred_path(self, snapshot: StateSnapshot, commits: tuple[str, ...]) -> str:
         """Infer the owner of a state without a `project` field from the best match in its source commit."""
-        own = self._workspace.project_folder
+        own_path = self._workspace.project_folder
         ownership = self._ownership
         for commit in commits:
             paths = ownership.project_paths(commit)
@@ -371,29 +386,29 @@ class WorkspaceOwner:
                 return paths[0]
             if paths:
                 scores = {path: self._score(ownership.project_in(commit, path), snapshot) for path in paths}
-                best = max(paths, key=lambda path: (scores[path], path == own))
-                return best if scores[best] else own
-        return own
+                best = max(paths, key=lambda path: (scores[path], path == own_path))
+                return best if scores[best] else own_path
+        return own_path
 
     def _score(self, project: Project | None, snapshot: StateSnapshot) -> int:
         """Return the number of recorded facts that a project's declarations reproduce."""
         if project is None or snapshot.environment not in project.environments:
             return 0
         environment = project.environments[snapshot.environment]
-        latest = snapshot.environment_record
+        deployed = snapshot.environment_record
         units = project.render_adding(environment, Problems()).units
-        started = {name: doc for run in snapshot.runs.values() for name, doc in run.desired.items()}
-        recorded = {**started, **snapshot.desired}
-        facts = [self._is_declared_by(project, environment.name), *(name in units for name in recorded)]
-        facts += (units[name].spec == doc.spec for name, doc in recorded.items() if name in units)
-        if latest is not None:
-            facts += (latest.document == environment.document, set(latest.ownership) == units.keys())
-        return sum(facts)
+        recorded = {**_units_in_runs(snapshot), **snapshot.desired}
+        matches = [self._is_declared_by(project, environment.name), *(name in units for name in recorded)]
+        matches += (units[name].spec == document.spec for name, document in recorded.items() if name in units)
+        if deployed is not None:
+            has_same_unit_names = set(deployed.ownership) == units.keys()
+            matches += (deployed.document == environment.document, has_same_unit_names)
+        return sum(matches)
 
     def _is_declared_by(self, project: Project, name: str) -> bool:
-        return name in project.environments and stored_location(project.environments[name].state) == stored_location(
-            self._location
-        )
+        if name not in project.environments:
+            return False
+        return stored_location(project.environments[name].state) == stored_location(self._location)
 
 
 def offline_warnings(store: StateStore, snapshot: StateSnapshot) -> Iterator[Diagnostic]:
@@ -427,8 +442,8 @@ def undeclared_warnings(states: States, locations: Mapping[str, StateLocation]) 
 def abandoned_warning(snapshot: StateSnapshot) -> Diagnostic | None:
     """Return the warning for a state without a declaration, or None if it records no units."""
     name = snapshot.environment
-    started = {unit: document for run in snapshot.runs.values() for unit, document in run.desired.items()}
-    units = sorted({unit for unit, document in (*started.items(), *snapshot.desired.items()) if document.unit.uid})
+    documents = (*_units_in_runs(snapshot).items(), *snapshot.desired.items())
+    units = sorted({unit for unit, document in documents if document.unit.uid})
     if not units:
         return None
     return Diagnostic(
@@ -466,13 +481,13 @@ def ci_run(environ: Mapping[str, str]) -> str | None:
     """Return the CI run's URL, `ci` if the URL is unknown, or None on a workstation."""
     if environ.get("GITHUB_ACTIONS") == "true" and environ.get("GITHUB_RUN_ID"):
         return runner_name(environ)
-    marker = next(filter(None, map(environ.get, ("CI", *_CI_MARKERS))), "false")
-    if marker.lower() in ("0", "false"):
+    marker = _first_value(environ, ("CI", *_CI_MARKERS))
+    if marker is None or marker.lower() in ("0", "false"):
         return None
     server, project, build = map(environ.get, ("SYSTEM_COLLECTIONURI", "SYSTEM_TEAMPROJECTID", "BUILD_BUILDID"))
     if server and project and build:  # Azure Pipelines has no variable for the URL.
         return f"{server.rstrip('/')}/{project}/_build/results?buildId={build}"
-    return next(filter(None, map(environ.get, _CI_URLS)), "ci")
+    return _first_value(environ, _CI_URLS) or "ci"
 
 
 def runner_name(environ: Mapping[str, str]) -> str:
@@ -527,18 +542,37 @@ def preview_environment(name: str, record: PreviewRecord) -> Environment:
 
 def _open_previews(workspace: Workspace, names: Iterable[str]) -> None:
     """Add the existing previews among `names` to the workspace's environments. Raises read errors."""
-    opened = {name: each for name, each in workspace.worktree.environments.items() if each.is_preview}
-    for name in () if workspace.is_local else filter(is_name, names):
+    previews = {name: each for name, each in workspace.worktree.environments.items() if each.is_preview}
+    if not workspace.is_local:
+        previews.update(_existing_previews(workspace, names))
+    workspace.use_previews(previews)
+
+
+def _existing_previews(workspace: Workspace, names: Iterable[str]) -> Iterator[tuple[str, Environment]]:
+    for name in filter(is_name, names):
         try:
             state = States(workspace).preview(name)
         except NylError as error:
             # Without a template, the name is most likely a typo, which is the more useful error.
-            if workspace.worktree.has_templates or error.diagnostic.code is not Code.REMOTE_UNAVAILABLE:
-                raise
-            break
-        if state and (record := state[1].record.preview):
-            opened[name] = preview_environment(name, record)
-    workspace.use_previews(opened)
+            if not workspace.worktree.has_templates and error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
+                return
+            raise
+        if state:
+            _store, snapshot = state
+            if record := snapshot.record.preview:
+                yield name, preview_environment(name, record)
+
+
+def _units_in_runs(snapshot: StateSnapshot) -> dict[str, DesiredUnit]:
+    return {name: document for run in snapshot.runs.values() for name, document in run.desired.items()}
+
+
+def _without_declared(
+    locations: Mapping[str, StateLocation], declared: Mapping[str, Environment]
+) -> dict[str, StateLocation]:
+    used_refs = {environment.state.desired_ref for environment in declared.values()}
+    undeclared = {name: location for name, location in locations.items() if name not in declared}
+    return {name: location for name, location in undeclared.items() if location.desired_ref not in used_refs}
 
 
 def _default_locations(refs: Collection[str]) -> dict[str, StateLocation]:
@@ -547,14 +581,18 @@ def _default_locations(refs: Collection[str]) -> dict[str, StateLocation]:
     return {name: location for name, location in locations.items() if location.desired_ref in refs}
 
 
-def _url(location: StateLocation) -> str | None:
+def _push_url(location: StateLocation) -> str | None:
     """Return the state's push URL, or None for the project's repository."""
     return location.repository.pushed_to if location.repository else None
 
 
-def _identity(record: StateRecord) -> ProjectIdentity | None:
+def _recorded_project(record: StateRecord) -> ProjectIdentity | None:
     project = record.project
     return ProjectIdentity(project["path"].lstrip("/"), project.get("repository")) if project else None
+
+
+def _first_value(environ: Mapping[str, str], names: Iterable[str]) -> str | None:
+    return next((environ[name] for name in names if environ.get(name)), None)
 
 
 def _runner(environ: Mapping[str, str]) -> str:

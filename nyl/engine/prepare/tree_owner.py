@@ -5,7 +5,7 @@ docs/kubernetes/publishing.md.
 """
 
 import posixpath
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from nyl.core.codes import Code
@@ -19,6 +19,7 @@ from nyl.git.config import comparable_url, is_relative, shared_url
 from nyl.git.history import last_change
 from nyl.git.remote.local import EmbeddedRemote
 from nyl.git.repository import own_place, project_url
+from nyl.git.updates import RefStore
 from nyl.kubernetes.inputs.sources import RESERVED
 from nyl.kubernetes.model.index import Index, OwnerPlace
 from nyl.kubernetes.model.layout import INDEX_PATH
@@ -30,8 +31,8 @@ from nyl.state.model.documents import Data
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.source_project import Incarnation
 
-_DECLARE = "restore the Environment until that unit is torn down or dropped with `nyl state forget`"
-_HAND_OVER = (
+_RESTORE_ENVIRONMENT_FIX = "restore the Environment until that unit is torn down or dropped with `nyl state forget`"
+_OTHER_PROJECT_FIX = (
     "tear that unit down from its project, or publish to another pathPrefix; if that project no longer publishes the "
     "tree, take it over by setting `owner` to null in its _nyl/index.json on the branch"
 )
@@ -52,16 +53,16 @@ def check_unowned(workspace: Workspace, published: PublishedFolder) -> None:
     if index is None or owner is None:
         return
 
-    found = find_owner(workspace, index)
-    if not found.exists:
+    lookup = find_owner(workspace, index)
+    if not lookup.exists:
         return
-    environment = found.environment or owner.environment
-    unit = f"unit {environment}/{found.unit}" if found.unit else f"a unit of environment {environment}"
-    why = f", which may still exist: {found.obstacle}" if found.obstacle else ""
+    environment = lookup.environment or owner.environment
+    unit = f"unit {environment}/{lookup.unit}" if lookup.unit else f"a unit of environment {environment}"
+    uncertainty = f", which may still exist: {lookup.obstacle}" if lookup.obstacle else ""
     raise NylError(
         Code.TREE_OWNED,
-        f"The tree in {published.place.prefix or 'the root'} on {published.place} is owned by {unit}{why}.",
-        found.way_out or Sentence("publish it with ", command("reconcile", environment, unit=found.unit)),
+        f"The tree in {_describe_location(published)} is owned by {unit}{uncertainty}.",
+        lookup.way_out or Sentence("publish it with ", command("reconcile", environment, unit=lookup.unit)),
     )
 
 
@@ -73,25 +74,28 @@ def find_owner(workspace: Workspace, index: Index) -> Incarnation:
     """
     owner = index.owner
     if owner is None:
-        return Incarnation(False)
+        return Incarnation(exists=False)
     environments = workspace.worktree.environments
     snapshots: dict[str, StateSnapshot | None] = {}
     try:
         # A unit keeps its uid when it moves to another environment or its environment is renamed.
-        for name in sorted(environments, key=lambda candidate: candidate != owner.environment):
-            snapshot = snapshots[name] = _snapshot(workspace, environments[name])
+        recorded_first = sorted(environments, key=lambda name: name != owner.environment)
+        for name in recorded_first:
+            snapshot = _read_state(workspace, environments[name])
             if snapshot and (unit := incarnation_in(snapshot, owner.uid)):
-                return Incarnation(True, unit, environment=name)
-        renamed = (name for name, state in snapshots.items() if state and _had_name(state, owner.environment))
-        declared = environments.get(owner.environment) or environments.get(next(renamed, ""))
-        if declared is None:
-            return Incarnation(
-                True, None, f"Environment {owner.environment} was not found in the working tree", _DECLARE
-            )
-        foreign = _why_foreign(workspace, index, declared, snapshots[declared.name])
+                return Incarnation(exists=True, unit=unit, environment=name)
+            snapshots[name] = snapshot
+
+        current_name = _current_name(owner.environment, snapshots)
+        if current_name is None:
+            obstacle = f"Environment {owner.environment} was not found in the working tree"
+            return Incarnation(exists=True, obstacle=obstacle, way_out=_RESTORE_ENVIRONMENT_FIX)
+        why_foreign = _why_foreign(workspace, index, environments[current_name], snapshots[current_name])
     except NylError as error:
-        return Incarnation(True, None, error.diagnostic.message.rstrip("."), error.diagnostic.fix)
-    return Incarnation(True, None, foreign, _HAND_OVER) if foreign else Incarnation(False)
+        return Incarnation(exists=True, obstacle=error.diagnostic.message.rstrip("."), way_out=error.diagnostic.fix)
+    if why_foreign:
+        return Incarnation(exists=True, obstacle=why_foreign, way_out=_OTHER_PROJECT_FIX)
+    return Incarnation(exists=False)
 
 
 def incarnation_in(snapshot: StateSnapshot, uid: str) -> str | None:
@@ -128,32 +132,48 @@ def check_published_project(
     index = published.index
     if index is None:
         return
-    is_own = index.publication.repository is None and target.publication.repository is None
-    conflict = ProjectOwnership(workspace, offline=offline).conflict(_owner(workspace, index, in_own_repository=is_own))
-    if conflict is not None and not _was_handed_over(published, index):
-        raise _foreign(f"{published.place.prefix or 'the root'} on {published.place}", target, conflict)
+    in_project_repository = index.publication.repository is None and target.publication.repository is None
+    publisher = _recorded_project(workspace, index, in_project_repository=in_project_repository)
+    conflict = ProjectOwnership(workspace, offline=offline).conflict(publisher)
+    if conflict is not None and not _was_owner_cleared(published, index):
+        raise _foreign_tree_error(_describe_location(published), target, conflict)
 
 
 def check_output_project(
     workspace: Workspace, target: DeploymentTarget, folder: Path, index: Index, *, offline: bool
 ) -> None:
     """Raise NYL-TREE-FOREIGN if another project rendered the tree in an output directory."""
-    file = folder.resolve() / INDEX_PATH
+    is_committed = _is_in_head(workspace, folder.resolve() / INDEX_PATH)
+    renderer = _recorded_project(workspace, index, in_project_repository=is_committed)
+    conflict = ProjectOwnership(workspace, offline=offline).conflict(renderer)
+    if conflict is not None:
+        raise _foreign_tree_error(str(folder), target, conflict)
+
+
+def _is_in_head(workspace: Workspace, file: Path) -> bool:
     root = workspace.root.resolve()
     head = workspace.head_files
-    is_own = bool(head and file.is_relative_to(root) and head.entry(file.relative_to(root).as_posix()))
-    conflict = ProjectOwnership(workspace, offline=offline).conflict(_owner(workspace, index, in_own_repository=is_own))
-    if conflict is not None:
-        raise _foreign(str(folder), target, conflict)
+    if not head or not file.is_relative_to(root):
+        return False
+    return bool(head.entry(file.relative_to(root).as_posix()))
 
 
-def _snapshot(workspace: Workspace, declared: Environment) -> StateSnapshot | None:
+def _read_state(workspace: Workspace, declared: Environment) -> StateSnapshot | None:
     try:
         return States(workspace).store(declared).read()
     except NylError as error:
         if error.diagnostic.code is Code.STATE_MISSING:
             return None
         raise
+
+
+def _current_name(recorded_name: str, snapshots: Mapping[str, StateSnapshot | None]) -> str | None:
+    if recorded_name in snapshots:
+        return recorded_name
+    for name, snapshot in snapshots.items():
+        if snapshot and _had_name(snapshot, recorded_name):
+            return name
+    return None
 
 
 def _had_name(snapshot: StateSnapshot, name: str) -> bool:
@@ -164,8 +184,8 @@ def _why_foreign(
     workspace: Workspace, index: Index, declared: Environment, snapshot: StateSnapshot | None
 ) -> str | None:
     """Return why the owner may be in another project's state, or None if this is its state."""
-    place = index.owner.place if index.owner else None
-    if place is None:
+    owner_state = index.owner.place if index.owner else None
+    if owner_state is None:
         # The index was written by an older nyl or from a repository without a URL.
         if index.commit is not None and SourceRemote(workspace).has_commit(index.commit):
             return None
@@ -173,42 +193,51 @@ def _why_foreign(
             "the tree's index has no state location, and its source commit was not found in this repository or its "
             "remote"
         )
-    if is_state_location(place, workspace, declared.state) or (
-        snapshot and was_state_location(place, snapshot.record.events)
-    ):
+    if is_state_location(owner_state, workspace, declared.state):
         return None
-    return f"its state is in {place}, which is not the state of this project's Environment {declared.name}"
+    if snapshot and was_state_location(owner_state, snapshot.record.events):
+        return None
+    return f"its state is in {owner_state}, which is not the state of this project's Environment {declared.name}"
 
 
-def _owner(workspace: Workspace, index: Index, *, in_own_repository: bool) -> RecordedOwner:
+def _recorded_project(workspace: Workspace, index: Index, *, in_project_repository: bool) -> RecordedOwner:
     # An index without a `project` field still lists the project's nyl.toml among its inputs.
-    files = (path for path in index.inputs if posixpath.basename(path) == FILE_NAME and not path.startswith(RESERVED))
+    input_files = (key for key in index.inputs if not key.startswith(RESERVED))
+    directories = (posixpath.dirname(path) for path in input_files if posixpath.basename(path) == FILE_NAME)
     return RecordedOwner(
-        index.project or ProjectIdentity(min(map(posixpath.dirname, files), default=workspace.project_folder)),
-        (index.commit,) if index.commit else (),
-        in_own_repository,
-        lambda project: index.target in project.kubernetes.target_names(),
+        project=index.project or ProjectIdentity(min(directories, default=workspace.project_folder)),
+        commits=(index.commit,) if index.commit else (),
+        in_own_repository=in_project_repository,
+        is_declared_by=lambda project: index.target in project.kubernetes.target_names(),
     )
 
 
-def _was_handed_over(published: PublishedFolder, index: Index) -> bool:
+def _was_owner_cleared(published: PublishedFolder, index: Index) -> bool:
     """Return whether the last change to the index manually set `owner` to null, which releases a unit's tree."""
     if index.owner is not None or published.commit is None:
         return False
-    file = posixpath.join(published.place.prefix, INDEX_PATH)
+    index_file = posixpath.join(published.place.prefix, INDEX_PATH)
     refs = published.place.refs
-    commit = last_change(EmbeddedRemote(refs.repository) if published.is_cached else refs, published.commit, file)
-    if commit is None or refs.repository.checked("log", "-1", "--format=%(trailers:key=Nyl-Version)", commit).strip():
+    history_source: RefStore = EmbeddedRemote(refs.repository) if published.is_cached else refs
+    commit = last_change(history_source, published.commit, index_file)
+    if commit is None:
+        return False
+    nyl_trailer = refs.repository.checked("log", "-1", "--format=%(trailers:key=Nyl-Version)", commit).strip()
+    if nyl_trailer:
         return False
     parent = refs.repository.resolve(f"{commit}^")
     before = published.at(parent) if parent else None
     return bool(before and before.index and before.index.owner)
 
 
-def _foreign(place: str, target: DeploymentTarget, conflict: Conflict) -> NylError:
+def _describe_location(published: PublishedFolder) -> str:
+    return f"{published.place.prefix or 'the root'} on {published.place}"
+
+
+def _foreign_tree_error(location: str, target: DeploymentTarget, conflict: Conflict) -> NylError:
     return NylError(
         Code.TREE_FOREIGN,
-        f"The tree in {place} belongs to {conflict.owner}, not to {conflict.own}.",
+        f"The tree in {location} belongs to {conflict.owner}, not to {conflict.own}.",
         f"give DeploymentTarget {target.name} another `spec.publication.pathPrefix`; {conflict.transfer}",
         location=target.location,
     )

@@ -27,6 +27,9 @@ from nyl.state.model.snapshot import former_names
 SEARCH_DEPTH = 100
 """The commits of one history that are compared with a unit whose recorded commit no longer exists."""
 
+_FileKey = tuple[str, str]
+_FileContent = tuple[str, bool]
+
 
 class UnitVersions:
     """One environment's enabled units, in commits whose project may be invalid.
@@ -37,28 +40,31 @@ class UnitVersions:
     def __init__(self, workspace: Workspace, environment: str, other_names: Iterable[str] = ()) -> None:
         self._workspace = workspace
         self._environment = environment
-        self._names = (environment, *sorted(other_names))
-        self.units_at = cache(self._render)
-        self._linked_units = cache(self._link)
+        self._environment_names = (environment, *sorted(other_names))
+        self.units_at = cache(self._units_at)
+        self._units_with_derived = cache(self._derive_dependencies)
         self.version = cache(self._version)
         self.whole_tree = cache(self._whole_tree)
 
     def with_producers(self, name: str, commit: str) -> set[str]:
         """Return a unit and the units of its environment that it depends on, directly or not."""
-        units = self._linked_units(commit)
+        units = self._units_with_derived(commit)
         found = set[str]()
         pending = [name]
         while pending:
-            if (unit := units.get(pending.pop())) is not None and unit.name not in found:
+            unit = units.get(pending.pop())
+            if unit is not None and unit.name not in found:
                 found.add(unit.name)
-                pending += self._producers(unit)
+                pending += self._direct_producers(unit)
         return found
 
     def has_undeclared_inputs(self, name: str, commit: str) -> bool:
         """Return whether a unit's execution key can depend on any file, through a fingerprint or a rendered chart."""
         unit = self.units_at(commit)[name]
         driver = self._workspace.driver_of(unit)
-        return bool(inputs_of(unit, driver).fingerprint) or hasattr(driver, "complete")
+        if inputs_of(unit, driver).fingerprint:
+            return True
+        return hasattr(driver, "complete")
 
     def commits_with_spec(self, document: DesiredUnit) -> Iterator[str]:
         """Yield commits that the environment may run from and that declare a unit with its recorded spec.
@@ -74,31 +80,34 @@ class UnitVersions:
         # A state branch has no project.
         for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
             lineage = history.lineage(document.unit, tip)
-            for start in lineage.newest if lineage and lineage.newest else [tip]:
-                commits = recent_commits(refs, start, SEARCH_DEPTH)
-                yield from (commit for commit in commits if self._has_spec(document, commit))
+            newest_declarations = list(lineage.newest) if lineage else []
+            for start in newest_declarations or [tip]:
+                for commit in recent_commits(refs, start, SEARCH_DEPTH):
+                    if self._has_recorded_spec(document, commit):
+                        yield commit
 
-    def _has_spec(self, document: DesiredUnit, commit: str) -> bool:
+    def _has_recorded_spec(self, document: DesiredUnit, commit: str) -> bool:
         units = self.units_at(commit)
         recorded = document.unit
-        sources = document.inputs.sources
+        source_fields = document.inputs.sources
         for name in (recorded.name, *former_names(document)):
             unit = units.get(name)
             if unit is not None and (unit.api_version, unit.kind) == (recorded.api_version, recorded.kind):
                 driver = self._workspace.driver_of(unit)
-                return keyed_spec(driver, unit.spec, sources) == keyed_spec(driver, document.spec, sources)
+                return keyed_spec(driver, unit.spec, source_fields) == keyed_spec(driver, document.spec, source_fields)
         return False
 
-    def _render(self, commit: str) -> Mapping[str, RenderedUnit]:
+    def _units_at(self, commit: str) -> Mapping[str, RenderedUnit]:
         project = self._workspace.partial_project_at(commit)
-        problems = Problems()
+        ignored_errors = Problems()
         environment = self._environment_in(project)
         if environment is None:
             return {}
-        rendering = project.render_adding(environment, problems)
-        return expand_units(environment.name, rendering, self._workspace.driver_of, project, problems)[0].units
+        rendering = project.render_adding(environment, ignored_errors)
+        expanded, _ = expand_units(environment.name, rendering, self._workspace.driver_of, project, ignored_errors)
+        return expanded.units
 
-    def _link(self, commit: str) -> Mapping[str, RenderedUnit]:
+    def _derive_dependencies(self, commit: str) -> Mapping[str, RenderedUnit]:
         """Return the units with the dependencies that their drivers derive."""
         units = self.units_at(commit)
         workspace = self._workspace
@@ -117,16 +126,19 @@ class UnitVersions:
         return ResourceEdges(sources).add(environment, rendering).units
 
     def _environment_in(self, project: Project) -> Environment | None:
-        return next((project.environments[name] for name in self._names if name in project.environments), None)
+        for name in self._environment_names:
+            if name in project.environments:
+                return project.environments[name]
+        return None
 
     def _version(self, name: str, commit: str) -> UnitVersion:
         """Return a unit's version. A source field with its own revision counts as spec, including its pin."""
         unit = self.units_at(commit).get(name)
         if unit is None:
             return UnitVersion()
-        spec = keyed_spec(self._workspace.driver_of(unit), unit.spec, ())
+        spec = keyed_spec(self._workspace.driver_of(unit), unit.spec, sources=())
         with suppress(NylError):  # a glob without matches
-            return UnitVersion(spec, self._files(unit, commit))
+            return UnitVersion(spec, self._input_files(unit, commit))
         return UnitVersion(spec)
 
     def _whole_tree(self, commit: str) -> UnitVersion:
@@ -134,23 +146,25 @@ class UnitVersions:
         entries = self._workspace.listing(commit).items()
         return UnitVersion(files={(MAIN, path): (entry.oid, entry.is_executable) for path, entry in entries})
 
-    def _files(self, unit: RenderedUnit, commit: str) -> dict[tuple[str, str], tuple[str, bool]]:
+    def _input_files(self, unit: RenderedUnit, commit: str) -> dict[_FileKey, _FileContent]:
         workspace = self._workspace
-        driver = self._workspace.driver_of(unit)
+        driver = workspace.driver_of(unit)
         inputs = inputs_of(unit, driver)
         content = workspace.content(commit)
         tree = content.source_tree(workspace.objects, workspace.cache)
-        local = (MAIN, *(source.pointer for source in inputs.sources if source.revision is None))
-        selection = select_inputs(
-            CheckedUnit(unit, driver, (), frozenset(), frozenset()),
-            replace(inputs, files=tuple(files for files in inputs.files if files.source in local)),
-            dict.fromkeys(local, content),
-            lambda _: tree,
-        )
-        used = ((source, file) for source, file in selection.files if (source, file.path) not in selection.unused)
-        return {(source, file.name): (file.oid, file.executable) for source, file in used}
+        fields_without_revision = (source.pointer for source in inputs.sources if source.revision is None)
+        contents = dict.fromkeys((MAIN, *fields_without_revision), content)
+        inputs_in_commit = replace(inputs, files=tuple(globs for globs in inputs.files if globs.source in contents))
+        without_dependencies = CheckedUnit(unit, driver, references=(), needs=frozenset(), foreign=frozenset())
+        selection = select_inputs(without_dependencies, inputs_in_commit, contents, tree_of=lambda _content: tree)
+        files: dict[_FileKey, _FileContent] = {}
+        for source, file in selection.files:
+            is_in_execution_key = (source, file.path) not in selection.unused
+            if is_in_execution_key:
+                files[source, file.name] = (file.oid, file.executable)
+        return files
 
-    def _producers(self, unit: RenderedUnit) -> Iterator[str]:
+    def _direct_producers(self, unit: RenderedUnit) -> Iterator[str]:
         addresses = list(unit.depends_on)
         with suppress(NylError):
             references = find_references(unit, self._workspace.driver_of(unit).reference_fields)

@@ -85,7 +85,8 @@ class CheckedUnit(Struct, frozen=True):
     @property
     def required(self) -> frozenset[UnitAddress]:
         """The producers without which the unit cannot run: all but the inferred ones."""
-        return self.foreign.union(map(UnitAddress, self.needs)).difference(self.rendered.inferred)
+        producers = self.foreign.union(map(UnitAddress, self.needs))
+        return producers.difference(self.rendered.inferred)
 
     @property
     def requested_secrets(self) -> frozenset[str]:
@@ -136,11 +137,14 @@ class ReferenceScope(Struct, frozen=True):
     paths: Mapping[str, PromotionPath] = {}
 
 
-class _Targets(Struct, frozen=True):
+class _Producers(Struct, frozen=True):
     own: KnownUnits
-    nameable: ReferenceScope
-    types: Mapping[str, str]
-    """Pointer of a reference -> the type that its value must have."""
+    scope: ReferenceScope
+
+    def in_environment_of(self, address: UnitAddress) -> KnownUnits | None:
+        if address.environment:
+            return self.scope.others(address.environment)
+        return self.own
 
 
 CompletionOf = Callable[[CheckedUnit, Mapping[str, Any]], Completion | None]
@@ -150,8 +154,8 @@ CompletionOf = Callable[[CheckedUnit, Mapping[str, Any]], Completion | None]
 class _Completions(Struct):
     environment: str
     source: SourceProject | None
-    ask: Callable[[Completes, ResolvedUnit, SourceProject], Completion | None]
-    known: dict[tuple[str, str], Completion] = {}
+    hook: Callable[[Completes, ResolvedUnit, SourceProject], Completion | None]
+    results: dict[tuple[str, str], Completion] = {}
     lock: Lock = field(default_factory=Lock)
 
     def __call__(self, unit: CheckedUnit, spec: Mapping[str, Any]) -> Completion | None:
@@ -161,13 +165,13 @@ class _Completions(Struct):
         driver = cast(Completes, unit.driver)
         resolved = unit.resolved(self.environment, spec)
         key = (unit.name, digest(spec))
-        if key not in self.known:
+        if key not in self.results:
             with self.lock:  # drivers need not complete units concurrently
-                completion = call_driver_hook(unit.rendered, "the inputs", lambda: self.ask(driver, resolved, source))
+                completion = call_driver_hook(unit.rendered, "the inputs", lambda: self.hook(driver, resolved, source))
             if completion is None:
                 return None
-            self.known[key] = completion
-        return self.known[key]
+            self.results[key] = completion
+        return self.results[key]
 
 
 def check_units(
@@ -179,38 +183,27 @@ def check_units(
     expansions: Mapping[str, Expansion] = MappingProxyType({}),
 ) -> dict[str, CheckedUnit]:
     """Check an environment's enabled units and their references, adding every error to `problems`."""
-    own: KnownUnits = {**dict.fromkeys(nameable.broken), **units}
-    checked: dict[str, CheckedUnit] = {}
+    producers = _Producers(own={**dict.fromkeys(nameable.broken), **units}, scope=nameable)
 
     def report(problem: NylError) -> None:
         problems.add(problem.about(environment=environment.name))
 
+    checked: dict[str, CheckedUnit] = {}
     for name, unit in units.items():
         driver = driver_of(unit)
-        for problem in _policy_problems(environment, unit, driver):
+        for problem in _setting_errors(environment, unit, driver):
             report(problem)
-        references = tuple(read_references(unit, driver.reference_fields, report))
-        named = (*unit.depends_on, *(reference.producer for reference in references))
-        addresses = {address.seen_from(environment.name) for address in named}
-        checked[name] = CheckedUnit(
-            unit,
-            driver,
-            references,
-            frozenset(address.unit for address in addresses if address.environment is None),
-            frozenset(address for address in addresses if address.environment is not None),
-            promotions=tuple(
-                _checked_promotions(unit, driver.reference_fields, environment.name, nameable.paths, report)
-            ),
-        )
+        checked[name] = _with_references(unit, driver, environment.name, nameable.paths, report)
     for consumer in checked.values():
-        types = expansions[consumer.name].types if consumer.name in expansions else {}
-        _check_producers(consumer, environment, _Targets(own, nameable, types), report)
-        if requirements := tuple(_check_requirements(consumer, environment, own, nameable.others, report)):
+        required_types = expansions[consumer.name].types if consumer.name in expansions else {}
+        _check_producers(consumer, environment, producers, required_types, report)
+        if requirements := tuple(_check_requirements(consumer, environment, producers, report)):
             checked[consumer.name] = replace(consumer, requirements=requirements)
     for problem in (*_check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
-    with_blocks = {name for name, unit in units.items() if unit.derived}
-    collect_cycles({name: unit.needs for name, unit in checked.items()}, "Units", problems, with_blocks)
+    needs = {name: unit.needs for name, unit in checked.items()}
+    with_terragrunt_dependencies = {name for name, unit in units.items() if unit.derived}
+    collect_cycles(needs, "Units", problems, with_blocks=with_terragrunt_dependencies)
     return checked
 
 
@@ -284,8 +277,8 @@ def recovery_policy(unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Reco
 
 def needs_approval_to_rerun(unit: CheckedUnit) -> bool:
     """Return whether a current unit runs again only with an approval."""
-    converges = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
-    return not converges or unit.rendered.approval is not None
+    is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
+    return not is_safe_to_repeat or unit.rendered.approval is not None
 
 
 def expand_units(
@@ -310,7 +303,7 @@ def expand_units(
             )
         except NylError as error:
             cause = error.diagnostic
-            location = error.diagnostic.location or unit.location
+            location = cause.location or unit.location
             problems.add(
                 NylError(cause.code, cause.message, cause.fix, environment=environment, unit=name, location=location)
             )
@@ -347,27 +340,45 @@ def unchanged_completion(unit: CheckedUnit, spec: Mapping[str, Any]) -> Completi
     return Completion(spec)
 
 
-def _copy_problems(environment: Environment, unit: RenderedUnit) -> Iterator[NylError]:
+def _with_references(
+    unit: RenderedUnit,
+    driver: Driver,
+    environment: str,
+    paths: Mapping[str, PromotionPath],
+    report: Callable[[NylError], None],
+) -> CheckedUnit:
+    references = tuple(read_references(unit, driver.reference_fields, report))
+    producers = (*unit.depends_on, *(reference.producer for reference in references))
+    addresses = {address.seen_from(environment) for address in producers}
+    needs = frozenset(address.unit for address in addresses if address.environment is None)
+    foreign = frozenset(address for address in addresses if address.environment is not None)
+    promotions = tuple(_checked_promotions(unit, driver.reference_fields, environment, paths, report))
+    return CheckedUnit(unit, driver, references, needs, foreign, promotions)
+
+
+def _preview_target_errors(environment: Environment, unit: RenderedUnit) -> Iterator[NylError]:
     """Require that a preview publishes its own copy of a target, and that no other environment does."""
     target = unit.spec["target"]
-    has_copy = environment.is_preview and "target" in environment.document["spec"]
-    if environment.is_preview and not (has_copy and target == environment.name):
+    if not environment.is_preview:
+        if "copy" in unit.spec:
+            yield _invalid(unit, f"publishes the target of preview {target}", "publish a declared DeploymentTarget")
+        return
+    has_own_copy = "target" in environment.document["spec"]
+    if not has_own_copy or target != environment.name:
         yield _invalid(
             unit,
             f"publishes DeploymentTarget {target}, but a preview can publish only its own copy of a target",
             "set `spec.target` in the EnvironmentTemplate and `target: '{{ environment.metadata.name }}'` in the unit, "
             "or leave the unit out of the template's `spec.unitSelector`",
         )
-    elif "copy" in unit.spec and not environment.is_preview:
-        yield _invalid(unit, f"publishes the target of preview {target}", "publish a declared DeploymentTarget")
 
 
-def _policy_problems(environment: Environment, unit: RenderedUnit, driver: Driver) -> Iterator[NylError]:
+def _setting_errors(environment: Environment, unit: RenderedUnit, driver: Driver) -> Iterator[NylError]:
     denied = check_admission(unit, environment.name, environment.admission, secret_keys(driver, unit.spec))
     if denied is not None:
         yield denied
     if (unit.api_version, unit.kind) == (UNITS, PUBLICATION_KIND):
-        yield from _copy_problems(environment, unit)
+        yield from _preview_target_errors(environment, unit)
     if unit.approval is None and unit.deletion_policy is None:
         return
     capabilities = driver.capabilities(unit.spec)
@@ -413,12 +424,12 @@ def _checked_promotions(
     """Yield the valid references, each with its path, and report the invalid ones."""
     for reference in read_promotion_references(unit, fields, report):
         try:
-            yield replace(reference, path=_path_of(reference, unit, environment, paths))
+            yield replace(reference, path=_promotion_path_of(reference, unit, environment, paths))
         except NylError as error:
             report(error)
 
 
-def _path_of(
+def _promotion_path_of(
     reference: PromotionReference, unit: RenderedUnit, environment: str, paths: Mapping[str, PromotionPath]
 ) -> str:
     def invalid(problem: str, fix: str) -> NylError:
@@ -429,7 +440,9 @@ def _path_of(
     value = reference.value
     if named and named not in paths:
         raise invalid(f"uses PromotionPath {named}, which was not found", suggest(named, paths, "PromotionPath"))
-    incoming = [path for path in paths.values() if path.to_environment == environment and named in ("", path.name)]
+    incoming = [path for path in paths.values() if path.to_environment == environment]
+    if named:
+        incoming = [path for path in incoming if path.name == named]
     if not incoming:
         raise invalid(
             f"uses PromotionPath {named}, which leads to {paths[named].to_environment}, not to {environment}"
@@ -451,30 +464,33 @@ def _path_of(
 
 
 def _check_producers(
-    unit: CheckedUnit, environment: Environment, targets: _Targets, report: Callable[[NylError], None]
+    unit: CheckedUnit,
+    environment: Environment,
+    producers: _Producers,
+    required_types: Mapping[str, str],
+    report: Callable[[NylError], None],
 ) -> None:
+    scope = producers.scope
     references: dict[UnitAddress, list[Reference]] = {}
     for reference in unit.references:
         references.setdefault(reference.producer.seen_from(environment.name), []).append(reference)
     for address in sorted(unit.required, key=str):
-        nameable = targets.nameable
-        producers = nameable.others(address.environment) if address.environment else targets.own
-        if producers is None or address.unit not in producers:
-            owner = _declared_owner(address, nameable) if environment.is_preview else None
+        known = producers.in_environment_of(address)
+        if known is None or address.unit not in known:
+            owner = _declared_owner(address, scope) if environment.is_preview else None
             report(
-                unreadable_producer_error(unit.rendered, environment, nameable.unreadable(address.unit))
-                or unknown_producer_error(
-                    address, unit.rendered, environment.name, producers, nameable.environments, owner
-                )
+                unreadable_producer_error(unit.rendered, environment, scope.unreadable(address.unit))
+                or unknown_producer_error(address, unit.rendered, environment.name, known, scope.environments, owner)
             )
             continue
-        producer = producers[address.unit]
-        if producer is not None:
-            for reference in references.get(address, ()):
-                try:
-                    check_reference(reference, unit.rendered, producer, targets.types.get(reference.pointer))
-                except NylError as error:
-                    report(error)
+        producer = known[address.unit]
+        if producer is None:
+            continue
+        for reference in references.get(address, ()):
+            try:
+                check_reference(reference, unit.rendered, producer, required_types.get(reference.pointer))
+            except NylError as error:
+                report(error)
 
 
 def _declared_owner(address: UnitAddress, scope: ReferenceScope) -> str | None:
@@ -485,11 +501,12 @@ def _declared_owner(address: UnitAddress, scope: ReferenceScope) -> str | None:
 
 
 def _check_requirements(
-    unit: CheckedUnit, environment: Environment, own: KnownUnits, others: Renderings, report: Callable[[NylError], None]
+    unit: CheckedUnit, environment: Environment, producers: _Producers, report: Callable[[NylError], None]
 ) -> Iterator[Requirement]:
     for requirement in read_requirements(environment.name, unit.rendered, unit.references):
         address = requirement.producer
-        producer = ((others(address.environment) or {}) if address.environment else own).get(address.unit)
+        known = producers.in_environment_of(address) or {}
+        producer = known.get(address.unit)
         try:
             yield check_requirement(requirement, unit.rendered, producer) if producer else requirement
         except NylError as error:

@@ -9,6 +9,8 @@ from functools import cache, cached_property, partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Self, cast
 
+from msgspec import Struct
+
 from nyl.core.canonical import digest
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Problems, Severity
@@ -48,12 +50,16 @@ if TYPE_CHECKING:
     from nyl.engine.prepare.derived.directories import DirectoryEdges
     from nyl.engine.prepare.derived.resources import ResourceEdges
     from nyl.engine.prepare.workspace import Workspace
-    from nyl.git.repository import Repository
     from nyl.units.source_tree import SourceTree
 
 DriverOf = Callable[[RenderedUnit], Driver]
 _Tree = Callable[[], "SourceTree"]
-_NAME = attrgetter("name")
+
+
+class _Rendered(Struct, frozen=True):
+    rendering: Rendering
+    expansions: Mapping[str, Expansion]
+    problems: Problems
 
 
 def problems_of(
@@ -62,9 +68,8 @@ def problems_of(
     """Return all errors in a project. `folder` is its directory in the repository."""
     check = ProjectCheck(project, folder, driver_of, tree, infers=False)
     environments = [project.environments[name] for name in sorted(project.environments)]
-    return (
-        tuple(problem for env in environments for problem in check.problems(env)) + check.cycle() + check.promotions()
-    )
+    found = [problem for environment in environments for problem in check.problems(environment)]
+    return (*found, *check.cycle(), *check.promotions())
 
 
 class ProjectCheck:
@@ -92,11 +97,10 @@ class ProjectCheck:
         self._project = project
         self._folder = folder
         self._driver_of = driver_of
-        self._renderings: dict[str, tuple[Rendering, Problems]] = {}
-        self._expansions: dict[str, Mapping[str, Expansion]] = {}
+        self._rendered: dict[str, _Rendered] = {}
         self.units: dict[str, Mapping[str, CheckedUnit]] = {}
         """The units of each checked environment."""
-        self._needs: dict[str, frozenset[str]] = {}
+        self._producers: dict[str, frozenset[str]] = {}
 
     @classmethod
     def of_worktree(cls, workspace: "Workspace", *, infers: bool = True) -> Self:
@@ -109,43 +113,39 @@ class ProjectCheck:
     def problems(self, environment: Environment) -> tuple[Diagnostic, ...]:
         """Return an environment's rendering errors and the errors in its rendered units."""
         problems = Problems()
-        _, rendering_problems = self._rendering(environment)
-        units = self.units[environment.name] = self._check_units(environment, problems)
-        self._check_paths(units.values(), problems)
+        rendering_problems = self._render(environment).problems
+        units = self._check_units(environment, problems)
+        self.units[environment.name] = units
+        self._check_input_globs(units.values(), problems)
         for error in (*source_errors(self._project, environment), *_pipeline_errors(self._project, environment)):
             problems.add(error)
-        self._needs[environment.name] = _needed(environment, units)
+        self._producers[environment.name] = _producer_environments(environment, units)
         return (*rendering_problems.diagnostics, *problems.diagnostics)
 
     def warnings(self, environment: Environment) -> tuple[Diagnostic, ...]:
         """Return an environment's warnings about templates and derived dependencies."""
-        return self._rendering(environment)[0].warnings
+        return self._render(environment).rendering.warnings
 
     def _check_units(self, environment: Environment, problems: Problems) -> Mapping[str, CheckedUnit]:
-        rendering, _ = self._rendering(environment)
-        return check_units(
-            environment,
-            rendering.units,
-            self._driver_of,
-            ReferenceScope(
-                self._others,
-                self._project.declared,
-                rendering.broken,
-                self._project.unreadable_named,
-                self._project.promotion_paths,
-            ),
-            problems,
-            self._expansions[environment.name],
+        rendered = self._render(environment)
+        scope = ReferenceScope(
+            others=self._known_units,
+            environments=self._project.declared,
+            broken=rendered.rendering.broken,
+            unreadable=self._project.unreadable_named,
+            paths=self._project.promotion_paths,
         )
+        return check_units(environment, rendered.rendering.units, self._driver_of, scope, problems, rendered.expansions)
 
-    def _check_paths(self, units: Iterable[CheckedUnit], problems: Problems) -> None:
+    def _check_input_globs(self, units: Iterable[CheckedUnit], problems: Problems) -> None:
         for unit in units:
             try:
                 inputs = declared_inputs(unit)
                 remote = {source.pointer for source in inputs.sources if source.repository or source.repository_ref}
                 for files in inputs.files:
+                    base = "" if files.source in remote else self._folder
                     for glob in files.globs:
-                        rooted("" if files.source in remote else self._folder, glob)
+                        rooted(base, glob)
             except NylError as error:
                 problems.add(unit.located(error))
 
@@ -153,11 +153,12 @@ class ProjectCheck:
     def unit_count(self) -> int:
         """The number of unit declarations that the checked environments select."""
         project = self._project
-        return len({unit.location for name in self._needs for unit in project.selected(project.environments[name])})
+        environments = (project.environments[name] for name in self._producers)
+        return len({unit.location for environment in environments for unit in project.selected(environment)})
 
     def order(self) -> tuple[str, ...]:
         """Return the checked environments with producers first, or in check order if they form a cycle."""
-        return tuple(self._needs) if cycle_of(self._needs) else dependency_order(self._needs)
+        return tuple(self._producers) if cycle_of(self._producers) else dependency_order(self._producers)
 
     def cycle(self) -> tuple[Diagnostic, ...]:
         """Return NYL-DEPENDENCY-CYCLE if a checked environment is part of a cycle or depends on one."""
@@ -167,39 +168,42 @@ class ProjectCheck:
 
     def promotions(self) -> tuple[Diagnostic, ...]:
         """Return the errors in the PromotionPaths from or to the checked environments."""
-        return tuple(error.diagnostic for error in path_errors(self._project, self.units.keys(), self._others))
+        return tuple(error.diagnostic for error in path_errors(self._project, self.units.keys(), self._known_units))
 
     def path_warnings(self) -> tuple[Diagnostic, ...]:
         """Return the warnings about the paths to the checked environments, unless an error may be their cause."""
         project = self._project
-        if self.promotions() or any(any(source_errors(project, each)) for each in project.environments.values()):
+        if self.promotions():
             return ()
+        for environment in project.environments.values():
+            if list(source_errors(project, environment)):
+                return ()
         return tuple(warning for name in self.units for warning in unused_path_warnings(project, name))
 
     def dependencies(self) -> Mapping[str, frozenset[str]]:
         """Return the producers of each checked environment, and of the environments that those depend on."""
-        needs = dict(self._needs)
-        waiting = sorted(frozenset[str]().union(*needs.values()))
-        while waiting:
-            environment = self._project.environments.get(waiting.pop())
-            if environment is not None and environment.name not in needs:
-                needs[environment.name] = _needed(environment, self._check_units(environment, Problems()))
-                waiting += sorted(needs[environment.name])
-        return needs
+        producers = dict(self._producers)
+        to_visit = sorted(frozenset[str]().union(*producers.values()))
+        while to_visit:
+            environment = self._project.environments.get(to_visit.pop())
+            if environment is not None and environment.name not in producers:
+                units = self._check_units(environment, Problems())
+                producers[environment.name] = _producer_environments(environment, units)
+                to_visit += sorted(producers[environment.name])
+        return producers
 
-    def _rendering(self, environment: Environment) -> tuple[Rendering, Problems]:
-        if environment.name not in self._renderings:
+    def _render(self, environment: Environment) -> _Rendered:
+        if environment.name not in self._rendered:
             problems = Problems()
-            rendered = self._project.render_adding(environment, problems)
-            rendered = self._with_derived(environment, rendered)
-            expanded, expansions = expand_units(environment.name, rendered, self._driver_of, self._project, problems)
+            rendering = self._project.render_adding(environment, problems)
+            rendering = self._with_derived_dependencies(environment, rendering)
+            expanded, expansions = expand_units(environment.name, rendering, self._driver_of, self._project, problems)
             for error in expansion_errors(environment.name, expanded, expansions):
                 problems.add(error)
-            self._renderings[environment.name] = (expanded, problems)
-            self._expansions[environment.name] = expansions
-        return self._renderings[environment.name]
+            self._rendered[environment.name] = _Rendered(expanded, expansions, problems)
+        return self._rendered[environment.name]
 
-    def _with_derived(self, environment: Environment, rendering: Rendering) -> Rendering:
+    def _with_derived_dependencies(self, environment: Environment, rendering: Rendering) -> Rendering:
         if self._tree is None:
             return rendering
         if requires_directories(rendering, self._driver_of):
@@ -223,11 +227,11 @@ class ProjectCheck:
 
         return ResourceEdges(self._directory_edges.sources)
 
-    def _others(self, name: str) -> KnownUnits | None:
+    def _known_units(self, name: str) -> KnownUnits | None:
         environment = self._project.declared.get(name)
         if environment is None:
             return None
-        rendering, _ = self._rendering(environment)
+        rendering = self._render(environment).rendering
         return {**dict.fromkeys(rendering.broken), **rendering.units}
 
 
@@ -252,35 +256,41 @@ def declared_claimants(
     Invalid units are reported by validation. Here they count as units with unknown claims.
     """
     tree = cache(tree)
-    for environment in sorted(project.declared.values() if environments is None else environments, key=_NAME):
-        name = environment.name
+    if environments is None:
+        environments = project.declared.values()
+    for environment in sorted(environments, key=attrgetter("name")):
         rendering = project.render_adding(environment, Problems())
-        yield from (Claimant(name, broken, "", None) for broken in rendering.broken)
+        for name in rendering.broken:
+            yield Claimant(environment.name, name, kind="", claims=None)
         for unit in rendering.units.values():
             driver = driver_of(unit)
-            claims = None
-            sources = set[str]()
-            if not has_claims(driver, unit.spec):
-                continue
-            with suppress(NylError):
-                paths = {
-                    field.pointer: (tree(), rooted(directory, field.path))
-                    for field in inputs_of(unit, driver).sources
-                    if field.revision is None
-                }
-                for files, path in paths.values():
-                    sources |= {path, digest(sorted(entry.oid for _, entry in files.entries.under(path)))}
-                claims = static_claims(unit, driver, ClaimSource(paths, lambda: project, lambda: (tree(), directory)))
-            yield Claimant(
-                name,
-                unit.name,
-                unit.kind,
-                claims,
-                location=unit.location,
-                sources=frozenset(sources),
-                namespace=claim_namespace(driver),
-                former_names=unit.former_names,
-            )
+            if has_claims(driver, unit.spec):
+                yield _claimant(project, directory, tree, environment.name, unit, driver)
+
+
+def _claimant(
+    project: Project, directory: str, tree: _Tree, environment: str, unit: RenderedUnit, driver: Driver
+) -> Claimant:
+    claims = None
+    source_identities = set[str]()
+    with suppress(NylError):
+        fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
+        paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in fields}
+        for files, path in paths.values():
+            content_digest = digest(sorted(entry.oid for _, entry in files.entries.under(path)))
+            source_identities |= {path, content_digest}
+        source = ClaimSource(paths, project=lambda: project, project_directory=lambda: (tree(), directory))
+        claims = static_claims(unit, driver, source)
+    return Claimant(
+        environment,
+        unit.name,
+        unit.kind,
+        claims,
+        location=unit.location,
+        sources=frozenset(source_identities),
+        namespace=claim_namespace(driver),
+        former_names=unit.former_names,
+    )
 
 
 def has_claims(driver: Driver | None, spec: Data | None = None) -> bool:
@@ -323,11 +333,11 @@ def path_errors(project: Project, environments: Set[str], units_of: Renderings) 
     """
     for path in project.promotion_paths.values():
         ends = {"from": path.from_environment, "to": path.to_environment}
-        known = project.declared.keys() & ends.values()
-        if known and known.isdisjoint(environments):
+        declared_ends = project.declared.keys() & ends.values()
+        if declared_ends and declared_ends.isdisjoint(environments):
             continue
         for field, name in ends.items():
-            if name not in known:
+            if name not in declared_ends:
                 fix = suggest(name, project.environments, "Environment")
                 yield _error(project, path, f"/{field}/environment", f"refers to unknown Environment {name}.", fix)
         if (units := units_of(path.from_environment)) is not None:
@@ -345,8 +355,10 @@ def unused_path_warnings(project: Project, target: str, only: str | None = None)
     if environment is None:
         return
     for path in project.paths_to(target):
-        is_used = bool(path.values) or environment.source.promotion_path == path.name
-        if is_used or only not in (None, path.name):
+        if only is not None and path.name != only:
+            continue
+        provides_commit = environment.source.promotion_path == path.name
+        if provides_commit or path.values:
             continue
         yield Diagnostic(
             Code.PROMOTION_UNUSED,
@@ -389,7 +401,7 @@ def _pipeline_errors(project: Project, environment: Environment) -> Iterator[Nyl
     yield NylError(Code.CONFIG_INVALID, message, fix, environment=environment.name, location=environment.location)
 
 
-def _needed(environment: Environment, units: Mapping[str, CheckedUnit]) -> frozenset[str]:
+def _producer_environments(environment: Environment, units: Mapping[str, CheckedUnit]) -> frozenset[str]:
     return environment_dependencies(units.values()) - {environment.name}
 
 

@@ -118,7 +118,8 @@ class Workspace:
         for folder in (here, *here.parents):
             if (folder / FILE_NAME).is_file():
                 relative = PurePosixPath(folder.relative_to(root.resolve()))
-                place = _Place(root, "" if str(relative) == "." else str(relative), is_local, token)
+                project_folder = "" if str(relative) == "." else str(relative)
+                place = _Place(root, project_folder, is_local, cancellation=token)
                 return cls(repository, place, environ, clock, listener)
             if folder == root.resolve():
                 break
@@ -131,7 +132,7 @@ class Workspace:
     ) -> "Workspace":
         """Return a project with default settings for a working tree that has no nyl.toml yet."""
         assert repository.root is not None
-        workspace = cls(repository, _Place(repository.root, ""), environ, clock, listener)
+        workspace = cls(repository, _Place(repository.root, folder=""), environ, clock, listener)
         workspace.config = load_config(b"", FILE_NAME)
         return workspace
 
@@ -141,9 +142,9 @@ class Workspace:
 
     def track_override(self, snapshot: "StateSnapshot") -> None:
         """Update `overridden_states`. Other states are not kept, because a command may read hundreds."""
-        has_chosen_run = any(run.record.chosen_by is not None for run in snapshot.runs.values())
+        has_run_with_source_option = any(run.record.chosen_by is not None for run in snapshot.runs.values())
         has_promoted_rollback = any(record.rollback for record in snapshot.promotions.values())
-        if snapshot.override or has_chosen_run or has_promoted_rollback:
+        if snapshot.override or has_run_with_source_option or has_promoted_rollback:
             self.overridden_states[snapshot.environment] = snapshot
         else:
             self.overridden_states.pop(snapshot.environment, None)
@@ -160,13 +161,13 @@ class Workspace:
     @cached_property
     def config(self) -> ProjectConfig:
         """The settings of the working tree's nyl.toml."""
-        file = _file_in(self.project_folder)
+        file = _config_file_in(self.project_folder)
         return load_config((self.folder / FILE_NAME).read_bytes(), file)
 
     @cached_property
     def secret_names(self) -> frozenset[str]:
         """The names of the variables that nyl.toml or the running workflow fills from GitHub secrets."""
-        names = self._workflow_secrets()
+        names = self._workflow_secret_names()
         with suppress(NylError):  # an operation that needs nyl.toml reports its errors
             names |= self.config.github.secret_variables
         return frozenset(names)
@@ -184,19 +185,19 @@ class Workspace:
         """Return the `github_secrets`, and the values that units have masked with `add-mask` so far."""
         return (*self.github_secrets(), *requested_masks.values)
 
-    def _workflow_secrets(self) -> set[str]:
+    def _workflow_secret_names(self) -> set[str]:
         reference = self.environ.get("GITHUB_WORKFLOW_REF")
         if not reference:
             return set()
-        from nyl.project.scaffold.existing_workflows import secret_variables
+        from nyl.project.scaffold.existing_workflows import secret_variables as secret_names_in
         from nyl.project.scaffold.workflow_check import github_files
 
-        names = secret_variables(github_files(self.root), reference)
+        names = secret_names_in(github_files(self.root), reference)
         # The checkout can be another commit than the one whose workflow runs, and may not have fetched that one.
-        running = self.environ.get("GITHUB_WORKFLOW_SHA")
+        workflow_commit = self.environ.get("GITHUB_WORKFLOW_SHA")
         with suppress(NylError):
-            if running and running != self.head and self.objects.resolve(running):
-                names |= secret_variables(github_files(CommitTree(self.objects, running, "")), reference)
+            if workflow_commit and workflow_commit != self.head and self.objects.resolve(workflow_commit):
+                names |= secret_names_in(github_files(CommitTree(self.objects, workflow_commit, "")), reference)
         return names
 
     @cached_property
@@ -227,7 +228,8 @@ class Workspace:
     def worktree_files(self) -> WorktreeTree:
         """The files of the working tree, uncommitted changes included."""
         changes = Background(lambda: worktree_changes(self.repository, self.project_folder))
-        return WorktreeTree(self.root, self.head_files, changes.result(), self.project_folder)
+        head_files = self.head_files
+        return WorktreeTree(self.root, head_files, changes.result(), self.project_folder)
 
     @cached_property
     def head_files(self) -> CommitTree | None:
@@ -315,16 +317,16 @@ class Workspace:
         """
         entries = self.listing(commit)
         location = Location(self.config.file)
-        if _file_in(self.project_folder) not in entries:
+        if _config_file_in(self.project_folder) not in entries:
             for path in filter(None, (*self.config.project.previous_paths, self.preview_path)):
                 folder = local_path(path, self.project_folder, location)
-                if _file_in(folder) in entries:
+                if _config_file_in(folder) in entries:
                     return folder
         return self.project_folder
 
     def has_project_at(self, commit: str) -> bool:
         """Return whether a commit has the project's nyl.toml. Raises NYL-PATH-REFUSED like `folder_at`."""
-        return _file_in(self.folder_at(commit)) in self.listing(commit)
+        return _config_file_in(self.folder_at(commit)) in self.listing(commit)
 
     def check_project_at(self, commit: str) -> None:
         """Raise NYL-PROJECT-MISSING for a commit without the project, and NYL-PATH-REFUSED as `folder_at`."""
@@ -332,7 +334,7 @@ class Workspace:
             from nyl.engine.prepare.state_commits import reject_state_commit
 
             reject_state_commit(self.objects, commit, Code.PROJECT_MISSING)
-            path = _file_in(self.folder_at(commit))
+            path = _config_file_in(self.folder_at(commit))
             raise NylError(
                 Code.PROJECT_MISSING,
                 f"Commit {commit[:12]} has no {path}, so the project does not exist there.",
@@ -346,9 +348,11 @@ class Workspace:
 
     def _config_at(self, tree: CommitTree) -> ProjectConfig:
         self.check_project_at(tree.commit)
-        path = _file_in(tree.project_folder)
+        path = _config_file_in(tree.project_folder)
         data = tree.read_many([path])[path]
-        return self.config if data == (self.folder / FILE_NAME).read_bytes() else load_config(data, path)
+        if data == (self.folder / FILE_NAME).read_bytes():
+            return self.config
+        return load_config(data, path)
 
 
 def worktree_projects(repository: Repository) -> list[Path]:
@@ -386,7 +390,8 @@ def secrets_scope(workspace: Workspace, environment: str | None) -> str | None:
     Outside an environment, as in `nyl render`, the user can select one with NYL_ENVIRONMENT.
     """
     config = workspace.config.secrets
-    if not config.has_placeholder and config.provider is not SecretsProviderKind.COMMAND:
+    is_per_environment = config.has_placeholder or config.provider is SecretsProviderKind.COMMAND
+    if not is_per_environment:
         return None
     if environment is None:
         return workspace.environ.get("NYL_ENVIRONMENT") or None
@@ -417,5 +422,5 @@ def _no_project(cwd: Path, problem: str) -> NylError:
     )
 
 
-def _file_in(folder: str) -> str:
+def _config_file_in(folder: str) -> str:
     return str(PurePosixPath(folder) / FILE_NAME)
