@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from nyl.engine.prepare.checkouts import SlotPool
     from nyl.engine.prepare.policies import PolicySet
 
-_RESELECTIONS = 4
+_MAX_PROMOTION_RETRIES = 4
 _Result = TypeVar("_Result")
 
 
@@ -66,7 +66,8 @@ class Invocation(Struct, dict=True):
     @classmethod
     def unrendered(cls, workspace: Workspace, author: Identity | None = None, concurrency: int | None = None) -> Self:
         """Return an invocation for a command that uses only recorded units."""
-        return cls(workspace, (), {}, SourceProjects(workspace, author), {}, author, concurrency)
+        sources = SourceProjects(workspace, author)
+        return cls(workspace, order=(), rendered={}, sources=sources, author=author, concurrency=concurrency)
 
     @cached_property
     def states(self) -> States:
@@ -83,22 +84,23 @@ class Invocation(Struct, dict=True):
         commit = self.snapshot_commit or workspace.updated_merge or workspace.head
         if commit is None:
             return None
-        newer = None if self.base_branch or self.snapshot_commit else self._newer_policies(commit)
+        default_tip: str | None = None
+        if not self.base_branch and not self.snapshot_commit:
+            default_tip = self._newer_tip_with_policies(commit)
+        has_second_commit = bool(self.base_branch or default_tip)
         with suppress(NylError):  # `PolicySet` decides whether the error affects a policy
-            if not (self.base_branch or newer or workspace.project_at(commit).policies):
+            if not has_second_commit and not workspace.project_at(commit).policies:
                 return None
         from nyl.engine.prepare.policies import PolicySet
 
-        return PolicySet(workspace, commit, self.base_branch, newer)
+        return PolicySet(workspace, commit, self.base_branch, default_tip)
 
-    def _newer_policies(self, commit: str) -> str | None:
+    def _newer_tip_with_policies(self, commit: str) -> str | None:
         """Return the default branch's last known tip if it declares policies and `commit` does not contain it."""
         workspace = self.workspace
         remote = SourceRemote(self.workspace)
         with suppress(NylError):  # Without a default branch, or without a project on it, there are no such policies.
-            refs = [remote.default_pattern]
-            tips = map(workspace.objects.resolve, refs) if remote.is_embedded else remote.fetched_tips(refs)
-            for tip in filter(None, tips or remote.known_tips(refs)):
+            for tip in _known_default_tips(remote):
                 has_policies = tip != commit and workspace.partial_project_at(tip).policies
                 if has_policies and not is_ancestor(workspace.repository, tip, [commit]):
                     return tip
@@ -154,7 +156,7 @@ class Invocation(Struct, dict=True):
 
         Each attempt takes a new lease, because a run records its source commit when it starts.
         """
-        for _ in range(_RESELECTIONS):
+        for _ in range(_MAX_PROMOTION_RETRIES):
             try:
                 return attempt()
             except PromotionChangedError:
@@ -170,11 +172,11 @@ class Invocation(Struct, dict=True):
         try:
             return prepare_environment(self.workspace, consumer, partial(self._units_of, consumer))
         except NylError:
-            if not self._lags(consumer):
+            if not self._is_behind_producer(consumer):
                 raise
         return prepare_environment(self.workspace, consumer, partial(_units_at_commit_of, consumer))
 
-    def _lags(self, consumer: RenderedEnvironment) -> bool:
+    def _is_behind_producer(self, consumer: RenderedEnvironment) -> bool:
         """Return whether a selected producer runs a commit that the consumer's does not contain."""
         producers = (self.rendered[name] for name in self.producers.get(consumer.name, ()) if name in self.rendered)
         repository = self.workspace.repository
@@ -185,6 +187,14 @@ class Invocation(Struct, dict=True):
         if name in self.rendered and not self.rendered[name].environment.is_preview:
             return self.rendered[name].rendering.units
         return _units_at_commit_of(consumer, name)
+
+
+def _known_default_tips(remote: SourceRemote) -> list[str]:
+    ref = remote.default_pattern
+    if remote.is_embedded:
+        local_tip = remote.objects.resolve(ref)
+        return [local_tip] if local_tip else []
+    return remote.fetched_tips([ref]) or remote.known_tips([ref])
 
 
 def _units_at_commit_of(consumer: RenderedEnvironment, name: str) -> Mapping[str, RenderedUnit] | None:
@@ -222,17 +232,18 @@ def open_invocation(
         )
     watch_sources(workspace, selected)
     snapshot = _capture(workspace, selected[0]) if choice.worktree else None
-    rendered: dict[str, RenderedEnvironment] = {}
-    invocation = Invocation(workspace, (), rendered, SourceProjects(workspace, author), {}, author, concurrency)
+    invocation = Invocation.unrendered(workspace, author, concurrency)
     invocation.snapshot_commit = snapshot.commit if snapshot else None
+    rendered: dict[str, RenderedEnvironment] = {}
     invocation.states.batch(environment.name for environment in selected)  # one fetch for all promotion records
     for declared in selected:
         try:
-            source = _source(invocation, declared, choice, snapshot, requires_promotion, promotions or {})
+            source = _choose_source(invocation, declared, choice, snapshot, requires_promotion, promotions or {})
             rendered[declared.name] = render_environment(workspace, declared, source, invocation.sources)
         except NylError as error:
             invocation.failures[declared.name] = error.about(environment=declared.name)
     invocation.states.batch(())
+    invocation.rendered = rendered
     invocation.producers = _producers(invocation, [environment.name for environment in selected])
     invocation.order = order_environments(invocation.producers)
     return invocation
@@ -251,7 +262,7 @@ def _producers(invocation: Invocation, selected: list[str]) -> dict[str, frozens
     return producers
 
 
-def _source(
+def _choose_source(
     invocation: Invocation,
     environment: Environment,
     choice: SourceChoice,
@@ -260,8 +271,9 @@ def _source(
     promotions: Mapping[str, PromotionRecord],
 ) -> Source:
     if (proposal := choice.proposal) is not None:
-        first = planned_first_stage(invocation.workspace.worktree, environment, proposal.branch)
-        if first is not None or _follows(environment.source, proposal.branch):
+        project = invocation.workspace.worktree
+        plans_before_promotion = planned_first_stage(project, environment, proposal.branch) is not None
+        if plans_before_promotion or _follows(environment.source, proposal.branch):
             return Source(proposal.commit, is_proposal=True, proposal=proposal)
     if snapshot is not None:
         return Source(snapshot.commit, snapshot=snapshot)

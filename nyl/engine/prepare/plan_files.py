@@ -16,10 +16,10 @@ from nyl.engine.rules.permissions import Consent
 from nyl.engine.rules.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
 
 _Decoded = TypeVar("_Decoded")
-_FIRST_LINES = b'{\n  "apiVersion"'
+_REPORT_START = b'{\n  "apiVersion"'
 
-_PLAN_TEXT = b'          "changes": '
-"""Starts the line with a unit's plan text in a report that begins with `_FIRST_LINES`."""
+_PLAN_TEXT_START = b'          "changes": '
+"""Starts the line with a unit's plan text in a report that begins with `_REPORT_START`."""
 
 
 class _Diagnostic(Struct, frozen=True):
@@ -32,9 +32,9 @@ class _Section(Struct, frozen=True):
     replaces: str | None = None
     diagnostics: tuple[_Diagnostic, ...] = ()
 
-    def plan(self, digest: str) -> ReviewedPlan:
+    def as_reviewed_plan(self, file_digest: str) -> ReviewedPlan:
         removes_hotfix = any(each.code == Code.SOURCE_OVERRIDE_ENDED.value for each in self.diagnostics)
-        return ReviewedPlan(digest, self.units, removes_hotfix, self.replaces)
+        return ReviewedPlan(file_digest, self.units, removes_hotfix, self.replaces)
 
 
 class _Document(Struct, frozen=True, rename="camel"):
@@ -64,8 +64,8 @@ class ShownPlans(Struct, frozen=True):
 def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dict[str, ReviewedPlan]:
     """Return each environment's plan. Raises NYL-USAGE unless the file has this project's plans for all of them."""
     names = tuple(environments)
-    plan = CommandLine("plan", names, argument="-o json").with_options(preview=True)
-    fix = Sentence("create the file in this project with ", plan)
+    plan_command = CommandLine("plan", names, argument="-o json").with_options(preview=True)
+    fix = Sentence("create the file in this project with ", plan_command)
     invalid = partial(_invalid, file, fix=fix)
     document, digest = _decode(file, _Document, fix)
     sections = document.environments
@@ -76,7 +76,7 @@ def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dic
             raise invalid(f"has no usable plan for {name}: planning failed, or used --teardown or an older nyl")
         if sections[name].project != project:
             raise invalid("belongs to another project")
-    return {name: sections[name].plan(digest) for name in names}
+    return {name: sections[name].as_reviewed_plan(digest) for name in names}
 
 
 def read_report_file(file: Path) -> tuple[bytes, str]:
@@ -89,7 +89,7 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
     with file.open("rb") as lines:
         for line in lines:
             digest.update(line)
-            is_plan_text = line.startswith(_PLAN_TEXT) and content.startswith(_FIRST_LINES)
+            is_plan_text = line.startswith(_PLAN_TEXT_START) and content.startswith(_REPORT_START)
             content += _without_text(line) if is_plan_text else line
     return bytes(content), f"sha256:{digest.hexdigest()}"
 
@@ -124,9 +124,15 @@ def _decode(file: Path, kind: type[_Decoded], fix: str) -> tuple[_Decoded, str]:
 
 
 def _without_text(line: bytes) -> bytes:
-    end = line.rfind(b'"') + 1
-    try:
-        msgspec.json.decode(line[len(_PLAN_TEXT) : end], type=str)
-    except (msgspec.DecodeError, ValueError):
+    value_end = line.rfind(b'"') + 1
+    if not _is_json_string(line[len(_PLAN_TEXT_START) : value_end]):
         return line
-    return _PLAN_TEXT + b'""' + line[end:]
+    return _PLAN_TEXT_START + b'""' + line[value_end:]
+
+
+def _is_json_string(value: bytes) -> bool:
+    try:
+        msgspec.json.decode(value, type=str)
+    except (msgspec.DecodeError, ValueError):
+        return False
+    return True

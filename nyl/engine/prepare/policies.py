@@ -49,28 +49,32 @@ class PolicyVersion(Struct, frozen=True):
         """Return the program's checkout: its declared files, or else the whole commit. Raises NYL-SOURCE-INPUT."""
         content = self.content
         paths = None if self.policy.files is None else _declared_files(self.policy, content)
-        filtered = content.source_tree(workspace.objects, workspace.cache).filtered
-        if paths is None:
-            # The rules may be in any submodule, and the program would pass without them.
-            request = CheckoutRequest(content, None, filtered, content.entries.submodules)
-        else:
-            request = CheckoutRequest(content, paths, filtered, paths)
-        return UnitCheckouts({MAIN: content}, SlotLayout((request,), {MAIN: 0}))
+        git_filtered_files = content.source_tree(workspace.objects, workspace.cache).filtered
+        # The rules may be in any submodule, and the program would pass without them.
+        required = content.entries.submodules if paths is None else paths
+        request = CheckoutRequest(content, paths, filtered=git_filtered_files, inputs=required)
+        return UnitCheckouts(contents={MAIN: content}, layout=SlotLayout(requests=(request,), places={MAIN: 0}))
 
 
 class PolicySet:
     """The policies of the checkout at `commit` and of a pull request's base branch. Raises NylError if unreadable.
 
-    Outside a pull request, `newer` is a tip of the default branch that takes the place of the base.
+    Outside a pull request, `default_tip` is a tip of the default branch that takes the place of the base.
     """
 
-    def __init__(self, workspace: Workspace, commit: str, base_branch: str | None, newer: str | None = None) -> None:
+    def __init__(
+        self, workspace: Workspace, commit: str, base_branch: str | None, default_tip: str | None = None
+    ) -> None:
         self._workspace = workspace
-        self._own = _versions(workspace, commit, "the pull request" if base_branch else "the checkout")
-        base = _base_commit(workspace, base_branch, is_required=bool(self._own)) if base_branch else newer
-        origin = "the base branch" if base_branch else "the default branch"
-        self._base = None if base is None else _versions(workspace, base, origin)
-        self._history = cache(lambda name: DeclarationHistory(workspace, workspace.worktree.environments[name]))
+        self._own = _policies_at(workspace, commit, "the pull request" if base_branch else "the checkout")
+        if base_branch:
+            base_commit = _base_commit(workspace, base_branch, is_required=bool(self._own))
+            origin = "the base branch"
+        else:
+            base_commit = default_tip
+            origin = "the default branch"
+        self._base = None if base_commit is None else _policies_at(workspace, base_commit, origin)
+        self._history_of = cache(lambda name: DeclarationHistory(workspace, workspace.worktree.environments[name]))
         self._history_lock = threading.Lock()
 
     @property
@@ -88,26 +92,32 @@ class PolicySet:
     def for_execution(self, environment: Environment, unit: CheckedUnit, source: Project) -> list[PolicyVersion]:
         """Select the policies for a unit of the project `source`."""
         names = {unit.name, *unit.rendered.former_names}
-        identity = UnitIdentity(environment.name, unit.name, None, unit.rendered.api_version, unit.rendered.kind)
+        wanted = UnitIdentity(
+            environment.name, unit.name, uid=None, api_version=unit.rendered.api_version, kind=unit.rendered.kind
+        )
 
-        def undeclared(commit: str) -> _Labels:
+        def labels_after_rename(commit: str) -> _Labels:
             """Follow a rename that is newer than `source`, as after a rollback or a promotion."""
             with self._history_lock:
-                renamed = self._history(environment.name).under_any_name(identity, names, commit)
+                renamed = self._history_of(environment.name).under_any_name(wanted, names, commit)
             return [each.labels for each in renamed] or _labels(source, environment, names)
 
-        return self._select(environment, names, undeclared)
+        return self._select(environment, names, kind=None, fallback_labels=labels_after_rename)
 
     def for_teardown(self, environment: Environment, document: DesiredUnit) -> list[PolicyVersion]:
         """Select the policies for a recorded unit."""
-        undeclared = partial(self._last_labels, environment, document)
+        last_labels = partial(self._last_labels, environment, document)
         # After a change of kind, the labels under this name belong to the unit's successor.
-        return self._select(environment, {document.unit.name}, undeclared, document.unit.kind)
+        return self._select(environment, {document.unit.name}, kind=document.unit.kind, fallback_labels=last_labels)
 
     def _select(
-        self, environment: Environment, names: Collection[str], undeclared: Callable[[str], _Labels], kind: str = ""
+        self,
+        environment: Environment,
+        names: Collection[str],
+        kind: str | None,
+        fallback_labels: Callable[[str], _Labels],
     ) -> list[PolicyVersion]:
-        """Select in name order, base first. `undeclared` has the labels for a commit that does not declare the unit."""
+        """Select in name order, base first. `fallback_labels` is for a commit that does not declare the unit."""
         selected: list[PolicyVersion] = []
         for version in (*(self._base or {}).values(), *self._own.values()):
             policy = version.policy
@@ -115,18 +125,19 @@ class PolicySet:
             if not policy.selects_environment(declared.labels):
                 continue
             if policy.unit_labels:
-                labels = _labels(version.project, declared, names, kind) or undeclared(version.content.commit)
-                if labels and not any(map(policy.selects_unit, labels)):
+                labels = _labels(version.project, declared, names, kind) or fallback_labels(version.content.commit)
+                if not _may_select_unit(policy, labels):
                     continue
+            is_duplicate = any(version.identity == other.identity for other in selected)
             # Without `files`, the program can read any file that the pull request changes.
-            if policy.files is None or all(version.identity != other.identity for other in selected):
+            if policy.files is None or not is_duplicate:
                 selected.append(version)
         return sorted(selected, key=lambda version: version.policy.name)
 
     def _last_labels(self, environment: Environment, document: DesiredUnit, commit: str) -> _Labels:
         """Search the history, because a label that was added after the unit's last execution is not recorded."""
         with self._history_lock, suppress(NylError):
-            if lineage := self._history(environment.name).lineage(document.unit, commit):
+            if lineage := self._history_of(environment.name).lineage(document.unit, commit):
                 return [declaration.labels for declaration in lineage.newest.values()]
         return ()
 
@@ -137,16 +148,15 @@ def policy_problems(
     """Validate a project's policies against its `units` by environment. `is_complete` means that those are all."""
     for policy in project.policies.values():
         environments = [project.environments[name] for name in units]
-        checked = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
+        checked_environments = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
         try:
             _declared_files(policy, content)
         except NylError as error:
-            yield from error.at(_field(project, policy, "/spec/files")).diagnostics
-        for environment in checked:
+            yield from error.at(_field_location(project, policy, "/spec/files")).diagnostics
+        for environment in checked_environments:
             if denied := admission_error(policy, environment):
-                yield from denied.at(_field(project, policy, "/spec/env")).diagnostics
-        templates = project.templates.values() if is_complete else ()
-        if is_complete and not (checked or any(policy.selects_environment(each.labels) for each in templates)):
+                yield from denied.at(_field_location(project, policy, "/spec/env")).diagnostics
+        if is_complete and not checked_environments and not _selects_previews(policy, project):
             message = f"Policy {policy.name} selects no Terraform or OpenTofu unit, so it never runs."
             fix = "correct `spec.environmentSelector` and `spec.unitSelector`, or add their labels to the resources"
             yield Diagnostic(Code.POLICY_UNUSED, message, fix, Severity.WARNING, location=policy.location)
@@ -165,7 +175,7 @@ def admission_error(policy: Policy, environment: Environment) -> NylError | None
     )
 
 
-def _field(project: Project, policy: Policy, pointer: str) -> Location:
+def _field_location(project: Project, policy: Policy, pointer: str) -> Location:
     return Location(policy.location.file, project.resource_line(policy.location, pointer))
 
 
@@ -175,20 +185,32 @@ def _checks_any(policy: Policy, project: Project, environment: Environment, unit
     return is_selected and any(map(policy.selects_unit, _labels(project, environment, names)))
 
 
-def _labels(project: Project, environment: Environment, names: Collection[str], kind: str = "") -> _Labels:
-    units = (unit for unit in project.units if unit.name in names and kind in ("", unit.kind))
+def _selects_previews(policy: Policy, project: Project) -> bool:
+    return any(policy.selects_environment(template.labels) for template in project.templates.values())
+
+
+def _may_select_unit(policy: Policy, labels: _Labels) -> bool:
+    are_unknown = not labels
+    return are_unknown or any(map(policy.selects_unit, labels))
+
+
+def _labels(project: Project, environment: Environment, names: Collection[str], kind: str | None = None) -> _Labels:
+    units = [unit for unit in project.units if unit.name in names]
+    if kind:
+        units = [unit for unit in units if unit.kind == kind]
     return [unit.labels for unit in units if environment.selects(unit.labels)]
 
 
 def _declared_files(policy: Policy, content: Content) -> tuple[str, ...]:
     """Return the files that a policy lists. Raises NYL-SOURCE-INPUT, because missing rules could count as a pass."""
     for glob in policy.files or ():
-        if content.excluded_by(glob) is None:
+        is_exclusion = content.excluded_by(glob) is not None
+        if not is_exclusion:
             content.match(glob)
     return tuple(sorted(content.selected_paths(policy.files or ())))
 
 
-def _versions(workspace: Workspace, commit: str, origin: str) -> dict[str, PolicyVersion]:
+def _policies_at(workspace: Workspace, commit: str, origin: str) -> dict[str, PolicyVersion]:
     """Load a commit's policies. Its other resources may be invalid, so that a pull request can repair them."""
     try:
         project = workspace.project_at(commit)
@@ -201,12 +223,12 @@ def _versions(workspace: Workspace, commit: str, origin: str) -> dict[str, Polic
         project = workspace.partial_project_at(commit)
     content = workspace.content(commit)
     return {
-        name: PolicyVersion(each, project, content, _identity(each, content), origin)
+        name: PolicyVersion(each, project, content, _policy_digest(each, content), origin)
         for name, each in project.policies.items()
     }
 
 
-def _identity(policy: Policy, content: Content) -> str:
+def _policy_digest(policy: Policy, content: Content) -> str:
     entries = {path: content.entries[path] for path in content.selected_paths(policy.files or ())}
     return digest([policy.name, policy.spec, {path: [entry.mode, entry.oid] for path, entry in entries.items()}])
 

@@ -69,7 +69,7 @@ def check_name(states: States, name: str) -> None:
         owner = f"the Environment at {declared.location}"
     elif location := states.default_locations().get(name):
         owner = f"the environment whose state is on {location.desired_ref}"
-    elif any(each.name == name for each in _upstream_environments(states.workspace)):
+    elif any(each.name == name for each in _default_branch_environments(states.workspace)):
         owner = "an Environment on the default branch"
     else:
         return
@@ -100,8 +100,8 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
     states.batch_all()
     declared = states.workspace.worktree.declared
     found: dict[str, ReadState | NylError] = {}
-    upstream = {(each.name, each.state) for each in _upstream_environments(states.workspace)}
-    for name, location in {*upstream, *states.default_locations().items()}:
+    on_default_branch = {(each.name, each.state) for each in _default_branch_environments(states.workspace)}
+    for name, location in {*on_default_branch, *states.default_locations().items()}:
         if name in declared and declared[name].state == location:
             continue
         label = f"{name} on {location.desired_ref}"
@@ -109,7 +109,7 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
         try:
             found[label] = store, store.read(cached=True)
         except NylError as error:
-            if (name, location) in upstream and error.diagnostic.code is not Code.STATE_MISSING:
+            if (name, location) in on_default_branch and error.diagnostic.code is not Code.STATE_MISSING:
                 found[label] = error
     return found
 
@@ -123,31 +123,30 @@ def template_problems(
     check_inputs: Callable[[Environment, Iterable[CheckedUnit]], Iterable[Diagnostic]] = lambda *_: (),
 ) -> tuple[Diagnostic, ...]:
     """Render two sample previews, of which the first has `name` if it is given, and check that they are separate."""
-    names = [name or "", *sample_names(template)]
-    first, second = [each for each in dict.fromkeys(names) if each][:2]
-    if problem := _target_problem(workspace, project, template, first):
-        return (_about(template, problem),)
-    samples = [sample_preview(template, each) for each in (first, second)]
-    project = project.with_previews({sample.name: sample for sample in samples})
+    first_name, second_name = _names_to_render(template, name)
+    if target_problem := _target_problem(workspace, project, template, first_name):
+        return _about(template, [target_problem])
+
+    first = sample_preview(template, first_name)
+    second = sample_preview(template, second_name)
+    project = project.with_previews({first.name: first, second.name: second})
     check = ProjectCheck(project, project.folder, workspace.driver_of, tree)
-    problems = check.problems(samples[0]) or check.problems(samples[1])
-    if problems:
-        return tuple(_about(template, problem) for problem in problems)
-    declared = declared_claimants(project, project.folder, tree, workspace.driver_of)
-    own = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
-    # Both samples can have the same conflict with a declared environment.
-    conflicts = {problem.unit: problem for problem in reversed(claim_problems((*declared, *own), (first, second)))}
-    units = check.units[first]
-    unclaimed = [unit for unit in units.values() if _lacks_claims(unit)]
+    if unit_problems := check.problems(first) or check.problems(second):
+        return _about(template, unit_problems)
+
+    claim_conflicts = _claim_conflicts(workspace, project, tree, [first, second])
+    units = check.units[first_name].values()
+    unclaimed = [unit for unit in units if _lacks_claims(unit)]
     if template.requires_claims:
-        shared = [_missing_claims_error(unit) for unit in unclaimed]
+        teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
         # Many correct scripts also run in a declared environment, so only `up` warns about those.
-        environments = project.declared.values() if name else ()
-        selected_by = {unit.name: each.name for each in environments for unit in project.selected(each)}
-        shared = list(_sharing_warnings(unclaimed, check.units[second], selected_by))
-    inputs = check_inputs(samples[0], units.values())
-    return tuple(_about(template, problem) for problem in (*inputs, *reversed(conflicts.values()), *shared))
+        is_real_preview = bool(name)
+        environments = project.declared.values() if is_real_preview else ()
+        also_deployed_in = {unit.name: each.name for each in environments for unit in project.selected(each)}
+        teardown_problems = list(_sharing_warnings(unclaimed, check.units[second_name], also_deployed_in))
+    input_problems = check_inputs(first, units)
+    return _about(template, [*input_problems, *claim_conflicts, *teardown_problems])
 
 
 def sample_names(template: EnvironmentTemplate) -> list[str]:
@@ -160,6 +159,24 @@ def sample_preview(template: EnvironmentTemplate, name: str) -> Environment:
     return replace(build_preview(name, template.labels, template.spec, template.location), template=template.name)
 
 
+def _names_to_render(template: EnvironmentTemplate, name: str | None) -> tuple[str, str]:
+    first, second = sample_names(template)
+    if name and name != first:
+        return name, first
+    return first, second
+
+
+def _claim_conflicts(
+    workspace: Workspace, project: Project, tree: Callable[[], "SourceTree"], samples: list[Environment]
+) -> Iterable[Diagnostic]:
+    declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
+    sample_units = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
+    conflicts = claim_problems((*declared_units, *sample_units), [sample.name for sample in samples])
+    # Both samples can have the same conflict with a declared environment.
+    first_by_unit = {conflict.unit: conflict for conflict in reversed(conflicts)}
+    return reversed(first_by_unit.values())
+
+
 def _target_problem(
     workspace: Workspace, project: Project, template: EnvironmentTemplate, name: str
 ) -> Diagnostic | None:
@@ -167,21 +184,23 @@ def _target_problem(
     target = template.spec.get("target")
     if target is None:
         return None
-    declared = project.with_previews({}).kubernetes.target_names()
+    without_previews = project.with_previews({})
+    declared = without_previews.kubernetes.target_names()
     if target not in declared:
         message = f"`spec.target` refers to unknown DeploymentTarget {target}."
         fix = suggest(target, declared, "DeploymentTarget")
         return Diagnostic(Code.TARGET_UNKNOWN, message, fix, location=template.location)
-    upstream = () if name in sample_names(template) else _upstream_projects(workspace)
-    if name in declared or any(name in each.kubernetes.target_names() for each in upstream):
+    on_default_branch = () if name in sample_names(template) else _default_branch_projects(workspace)
+    if name in declared or any(name in each.kubernetes.target_names() for each in on_default_branch):
         return Diagnostic(
             Code.PREVIEW_INVALID, f"The name {name} belongs to a DeploymentTarget.", "choose another name"
         )
     return None
 
 
-def _about(template: EnvironmentTemplate, problem: Diagnostic) -> Diagnostic:
-    return replace(problem, message=f"EnvironmentTemplate {template.name}: {problem.message}", environment=None)
+def _about(template: EnvironmentTemplate, problems: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
+    prefix = f"EnvironmentTemplate {template.name}: "
+    return tuple(replace(problem, message=f"{prefix}{problem.message}", environment=None) for problem in problems)
 
 
 def _lacks_claims(unit: CheckedUnit) -> bool:
@@ -197,20 +216,20 @@ def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
 
 
 def _sharing_warnings(
-    unclaimed: Iterable[CheckedUnit], twins: Mapping[str, CheckedUnit], selected_by: Mapping[str, str]
+    unclaimed: Iterable[CheckedUnit], second_sample: Mapping[str, CheckedUnit], also_deployed_in: Mapping[str, str]
 ) -> Iterator[Diagnostic]:
-    """Compare each Command with its second sample. `selected_by` has a declared environment that selects it too."""
+    """Compare each Command with its second sample."""
     for unit in unclaimed:
-        if unit.name not in twins:
+        if unit.name not in second_sample:
             continue
         spec = unit.rendered.spec
-        other = twins[unit.name].rendered.spec
-        if spec["teardown"] != other.get("teardown") or selects_by_environment(spec, other):
+        second_spec = second_sample[unit.name].rendered.spec
+        if spec["teardown"] != second_spec.get("teardown") or selects_by_environment(spec, second_spec):
             continue
-        if unit.name in selected_by:
+        if unit.name in also_deployed_in:
             # Different `values` or `env` prove nothing here, because the step may ignore them.
-            yield _sharing_warning(unit, f"removing a preview deletes the resources of {selected_by[unit.name]}")
-        elif teardown_inputs(spec) == teardown_inputs(other):
+            yield _sharing_warning(unit, f"removing a preview deletes the resources of {also_deployed_in[unit.name]}")
+        elif teardown_inputs(spec) == teardown_inputs(second_spec):
             yield _sharing_warning(unit, "each preview deletes only its own resources")
 
 
@@ -220,11 +239,11 @@ def _sharing_warning(unit: CheckedUnit, question: str) -> Diagnostic:
     return Diagnostic(Code.PREVIEW_SHARED, message, fix, Severity.WARNING, None, unit.name, unit.rendered.location)
 
 
-def _upstream_environments(workspace: Workspace) -> tuple[Environment, ...]:
+def _default_branch_environments(workspace: Workspace) -> tuple[Environment, ...]:
     """Return the Environments of the default branch. Raises NYL-REMOTE-UNAVAILABLE."""
-    return tuple(environment for project in _upstream_projects(workspace) for environment in project.declared.values())
+    return tuple(each for project in _default_branch_projects(workspace) for each in project.declared.values())
 
 
-def _upstream_projects(workspace: Workspace) -> list[Project]:
+def _default_branch_projects(workspace: Workspace) -> list[Project]:
     remote = SourceRemote(workspace)
     return [workspace.partial_project_at(tip).with_previews({}) for tip in remote.tips(remote.default_pattern).values()]

@@ -69,17 +69,19 @@ class ProjectOwnership:
         own = project_identity(self._workspace)
         other = owner.project
         if not self._is_same_repository(owner, own.repository):
+            other_repository = other.repository or f"the repository that contains commit {owner.commits[0]}"
+            url_or_commit = other.repository or owner.commits[0]
             return Conflict(
-                f"a project in {other.repository or f'the repository that contains commit {owner.commits[0]}'}",
-                f"{_config_file(own.path)} in {own.repository or self._workspace.root}",
-                f'if this project moved from that repository, add "{other.repository or owner.commits[0]}" to '
+                owner=f"a project in {other_repository}",
+                own=f"{_config_file(own.path)} in {own.repository or self._workspace.root}",
+                transfer=f'if this project moved from that repository, add "{url_or_commit}" to '
                 "`project.previous_repositories` in nyl.toml",
             )
         if other.path != own.path and not self._was_moved(owner):
             return Conflict(
-                f"the project {_config_file(other.path)}",
-                _config_file(own.path),
-                f'to take it over, commit its removal from that project and add "/{other.path}" to '
+                owner=f"the project {_config_file(other.path)}",
+                own=_config_file(own.path),
+                transfer=f'to take it over, commit its removal from that project and add "/{other.path}" to '
                 "`project.previous_paths` in nyl.toml",
             )
         return None
@@ -102,36 +104,54 @@ class ProjectOwnership:
         if owner.in_own_repository:
             return True
         url = owner.project.repository
-        previous = self._workspace.config.project.previous_repositories
+        previous_urls_or_commits = self._workspace.config.project.previous_repositories
         if url is not None:
-            known = {comparable_url(candidate) for candidate in (own_url, *previous) if candidate}
+            own_urls = {comparable_url(each) for each in (own_url, *previous_urls_or_commits) if each}
+            if comparable_url(url) in own_urls:
+                return True
             # A renamed or mirrored repository has the latest commit. A fork that diverged has only older ones.
-            return comparable_url(url) in known or any(map(self._has_commit, owner.commits[:1]))
+            return bool(owner.commits) and self._has_commit(owner.commits[0])
         if not owner.commits or (self._offline and self._workspace.repository.is_shallow):
             return True  # there is no evidence of another repository
-        return any(commit in previous or self._has_commit(commit) for commit in owner.commits)
+        return any(commit in previous_urls_or_commits or self._has_commit(commit) for commit in owner.commits)
 
     def _was_moved(self, owner: RecordedOwner) -> bool:
-        workspace = self._workspace
-        path = owner.project.path
-        location = Location(workspace.config.file)
-        previous = workspace.config.project.previous_paths
-        is_listed = path in (local_path(entry, workspace.project_folder, location) for entry in previous)
-        head = workspace.head
-        # A move that is not committed yet leaves the old directory in HEAD only.
-        if (workspace.root / _config_file(path)).is_file() or (head and self._are_siblings(head, path)):
-            other = self.project_in(head, path) if head and is_listed else None
-            return other is not None and not owner.is_declared_by(other)
+        old_path = owner.project.path
+        is_listed = self._is_in_previous_paths(old_path)
+        if self._still_exists(old_path):
+            return is_listed and self._has_dropped_declaration(owner)
         if is_listed or owner.is_empty or not owner.commits:
             return True
-        commit = owner.commits[0]
-        if path not in self.project_paths(commit) or self._are_siblings(commit, path):
+        return self._was_this_project(old_path, commit=owner.commits[0])
+
+    def _is_in_previous_paths(self, path: str) -> bool:
+        config = self._workspace.config
+        folder = self._workspace.project_folder
+        return path in (local_path(entry, folder, Location(config.file)) for entry in config.project.previous_paths)
+
+    def _still_exists(self, path: str) -> bool:
+        head = self._workspace.head
+        if (self._workspace.root / _config_file(path)).is_file():
+            return True
+        # A move that is not committed yet leaves the old directory in HEAD only.
+        return head is not None and self._has_both_projects(head, path)
+
+    def _has_dropped_declaration(self, owner: RecordedOwner) -> bool:
+        head = self._workspace.head
+        project = self.project_in(head, owner.project.path) if head else None
+        return project is not None and not owner.is_declared_by(project)
+
+    def _was_this_project(self, path: str, commit: str) -> bool:
+        if path not in self.project_paths(commit) or self._has_both_projects(commit, path):
+            return False
+        old_project = self.project_in(commit, path)
+        if old_project is None:
             return False
         # An unrelated project on another branch also lacks the old directory, but shares no resources with it.
-        before = self.project_in(commit, path)
-        return before is not None and (not _names(before) or bool(_names(before) & _names(workspace.worktree)))
+        old_names = _unit_and_release_names(old_project)
+        return not old_names or bool(old_names & _unit_and_release_names(self._workspace.worktree))
 
-    def _are_siblings(self, commit: str, path: str) -> bool:
+    def _has_both_projects(self, commit: str, path: str) -> bool:
         return {path, self._workspace.project_folder} <= set(self.project_paths(commit))
 
     def _has_commit(self, commit: str) -> bool:
@@ -143,7 +163,7 @@ class ProjectOwnership:
         return self._available[commit]
 
 
-def _names(project: Project) -> set[str]:
+def _unit_and_release_names(project: Project) -> set[str]:
     return {unit.name for unit in project.units} | {release.name for release, _ in project.kubernetes.releases}
 
 

@@ -33,9 +33,12 @@ class Promotions(Struct, frozen=True):
         record = prepared.source.promotion
         if record is None:
             return cls(stored)
+        records = {**stored, record.path: record}
         # The commit may predate a rename of the path.
-        former = prepared.rendered.project.environments[prepared.name].source.promotion_path
-        return cls({**stored, record.path: record, former or record.path: record})
+        environment_at_commit = prepared.rendered.project.environments[prepared.name]
+        if path_at_commit := environment_at_commit.source.promotion_path:
+            records[path_at_commit] = record
+        return cls(records)
 
     def values(self, unit: CheckedUnit) -> dict[str, Any]:
         """Return a unit's available promoted values, by the pointers of their references."""
@@ -84,7 +87,8 @@ class PromotionChangedError(NylError):
 
 def source_path(project: Project, environment: Environment) -> PromotionPath | None:
     """Return the path that promotes an environment's source commit, if any."""
-    return project.promotion_paths.get(environment.source.promotion_path or "")
+    name = environment.source.promotion_path
+    return project.promotion_paths.get(name) if name else None
 
 
 def earlier_stages(project: Project, environment: Environment) -> list[Environment]:
@@ -107,8 +111,9 @@ def recorded_source(states: States, environment: Environment, *, required: bool)
     workspace = states.workspace
     store = states.store(environment)
     path = environment.source.promotion_path or ""
-    for invalid in source_errors(workspace.worktree, environment):
-        raise invalid
+    path_error = next(source_errors(workspace.worktree, environment), None)
+    if path_error is not None:
+        raise path_error
     try:
         snapshot = store.read(cached=True)
     except NylError as error:
@@ -138,7 +143,10 @@ def confirm_promotion(prepared: PreparedEnvironment, snapshot: StateSnapshot) ->
     """Raise PromotionChangedError unless the leased state has the record that selected the source commit."""
     path = prepared.environment.source.promotion_path
     source = prepared.source
-    if path is None or source.override or source.snapshot or snapshot.promotions.get(path) == source.promotion:
+    uses_source_or_worktree_option = bool(source.override or source.snapshot)
+    if path is None or uses_source_or_worktree_option:
+        return
+    if snapshot.promotions.get(path) == source.promotion:
         return
     raise PromotionChangedError(
         Code.STATE_CONTENDED,
@@ -158,9 +166,9 @@ def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> 
 def unapplied_records(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> list[PromotionRecord]:
     """Return the records that a reconcile would apply for the first time."""
     stored = snapshot.environment_record
-    newest = applied_sequence(prepared, snapshot) or 0
-    applied = (stored.applied_promotion_sequence if stored else None) or 0
-    return [record for record in snapshot.promotions.values() if applied < record.sequence <= newest]
+    applied_after = applied_sequence(prepared, snapshot) or 0
+    applied_before = (stored.applied_promotion_sequence if stored else None) or 0
+    return [record for record in snapshot.promotions.values() if applied_before < record.sequence <= applied_after]
 
 
 def unpromoted_values_notice(prepared: PreparedEnvironment, declared: Environment) -> tuple[Diagnostic, ...]:

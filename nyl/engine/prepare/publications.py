@@ -54,13 +54,14 @@ def open_publication(workspace: Workspace, publication: Publication, *, offline:
     Raises NYL-REMOTE-UNAVAILABLE, or NYL-URL-REFUSED for a rejected URL or a state branch.
     """
     environments = workspace.worktree.environments.values()
-    refusal = StateBranches.of(environments, workspace.repository).refusal(publication.repository, publication.revision)
-    if refusal is not None:
-        raise refusal
-    refs = _refs(workspace, publication, offline=offline)
+    state_branches = StateBranches.of(environments, workspace.repository)
+    state_branch_error = state_branches.refusal(publication.repository, publication.revision)
+    if state_branch_error is not None:
+        raise state_branch_error
+    refs = _publication_remote(workspace, publication, offline=offline)
     place = BranchPlace(refs, full_ref(publication.revision), publication.prefix)
-    is_own = refs.repository is workspace.repository
-    reader = workspace.objects if is_own else ObjectReader(refs.repository)
+    is_project_repository = refs.repository is workspace.repository
+    reader = workspace.objects if is_project_repository else ObjectReader(refs.repository)
     if offline:
         return cached_head(place, reader)
     workspace.progress(None, f"reading {place}")
@@ -102,7 +103,7 @@ def worktree_session(workspace: Workspace, options: RenderOptions, carry_files: 
     """
     tree, changes = _whole_worktree(workspace)
     project = workspace.project_of(tree)
-    session = _session(workspace, project, tree, None, options, carry_files)
+    session = _session(workspace, project, tree, commit=None, options=options, carry_files=carry_files)
     return session if _is_dirty(session, changes) else replace(session, commit=workspace.head)
 
 
@@ -112,20 +113,20 @@ def commit_session(workspace: Workspace, commit: str, options: RenderOptions, ca
     return _session(workspace, project, workspace.tree_at(commit), commit, options, carry_files)
 
 
-def _refs(workspace: Workspace, publication: Publication, *, offline: bool) -> RefStore:
+def _publication_remote(workspace: Workspace, publication: Publication, *, offline: bool) -> RefStore:
     if publication.repository is None:
         return own_remote(workspace)
-    find = offline_mirror if offline else mirror
-    return find(workspace.repository, workspace.cache_folder, publication.repository.pushed_to)
+    open_mirror = offline_mirror if offline else mirror
+    return open_mirror(workspace.repository, workspace.cache_folder, publication.repository.pushed_to)
 
 
 def _fetch_until(workspace: Workspace, url: str, ref: str, deadline: float) -> FetchedBranch:
-    repository = workspace.repository.with_deadline(deadline)
+    time_limited = workspace.repository.with_deadline(deadline)
     refs: RefStore
     if url:
-        refs = mirror(repository, workspace.cache_folder, url)
+        refs = mirror(time_limited, workspace.cache_folder, url)
     elif name := checked_remote_name(workspace.repository):
-        refs = Remote(repository, name)
+        refs = Remote(time_limited, name)
     else:
         refs = own_remote(workspace)
     return FetchedBranch(refs, BranchPlace(refs, ref, "").fetch_head())
@@ -166,6 +167,7 @@ def _session(
 def _is_dirty(session: RenderSession, changes: Mapping[str, Changed]) -> bool:
     if not changes:
         return False
-    targets = session.declarations.targets.values()
-    carried = frozenset[str]().union(*(carry_paths(target, session.tree.project_folder) for target in targets))
+    carried = set[str]()
+    for target in session.declarations.targets.values():
+        carried |= carry_paths(target, session.tree.project_folder)
     return bool(source_changes(changes, carried, session.tree.project_folder))

@@ -56,13 +56,15 @@ class RecordedNames:
 
     def find(self, name: str, source: Source) -> str | None:
         """Return the stored name of the unit that a source commit calls `name`, or None if no record has that name."""
-        is_stored = name in self.state.desired
-        for document in self._renamed.get(name, ()):
-            if name_among(document, self.declared_at(source.commit)) != name:
+        is_current_name = name in self.state.desired
+        for renamed in self._by_former_name.get(name, ()):
+            name_in_source = name_among(renamed, self.declared_at(source.commit))
+            if name_in_source != name:
                 continue
-            if not (is_stored and self._follows_rename(source, document, name)):
-                return document.unit.name
-        return name if is_stored else None
+            if is_current_name and self._contains_rename(source, renamed, name):
+                continue
+            return renamed.unit.name
+        return name if is_current_name else None
 
     def name_of(self, uid: str | None) -> str | None:
         """Return the stored name of an incarnation, or None if this state does not record it."""
@@ -75,17 +77,20 @@ class RecordedNames:
         if producer.environment not in self.environment_names:
             return set()
         if producer.unit not in self.state.desired:
-            return {document.unit.name for document in self._renamed.get(producer.unit, ())} or {producer.unit}
+            new_names = {renamed.unit.name for renamed in self._by_former_name.get(producer.unit, ())}
+            return new_names or {producer.unit}
         return {self.find(producer.unit, Source(commit)) or producer.unit for commit in commits}
 
-    def _follows_rename(self, source: Source, document: DesiredUnit, name: str) -> bool:
+    def _contains_rename(self, source: Source, document: DesiredUnit, old_name: str) -> bool:
         """Return whether a source lacks a unit's later name because it removed the unit after the rename."""
         assert self._workspace is not None
         refs = SourceRemote(self._workspace).refs
-        latest = self.state.environment_record
-        for commit in filter(None, (document.source_commit, latest.source_commit if latest else None)):
-            is_renamed = name_among(document, self.declared_at(commit)) not in (name, None)
-            if is_renamed and search_history(refs, commit, [source.tip]):
+        environment = self.state.environment_record
+        recorded_commits = (document.source_commit, environment.source_commit if environment else None)
+        for commit in filter(None, recorded_commits):
+            name = name_among(document, self.declared_at(commit))
+            is_renamed = name is not None and name != old_name
+            if is_renamed and search_history(refs, commit, tips=[source.tip]):
                 return True
         return False
 
@@ -94,10 +99,11 @@ class RecordedNames:
         return {document.unit.uid: name for name, document in self.state.desired.items() if document.unit.uid}
 
     @cached_property
-    def _renamed(self) -> Mapping[str, list[DesiredUnit]]:
+    def _by_former_name(self) -> Mapping[str, list[DesiredUnit]]:
         """Former name -> the units that had it, in the order of their creation, by which uids sort."""
         renamed: dict[str, list[DesiredUnit]] = {}
-        for document in sorted(self.state.desired.values(), key=lambda document: document.unit.uid or ""):
-            for name in former_names(document) if document.unit.uid else ():
+        incarnations = [document for document in self.state.desired.values() if document.unit.uid]
+        for document in sorted(incarnations, key=lambda document: document.unit.uid or ""):
+            for name in former_names(document):
                 renamed.setdefault(name, []).append(document)
         return renamed

@@ -104,22 +104,22 @@ class RecordedUnits(Struct, dict=True):
         inputs = declared_inputs(unit)
         contents = self._unit_contents(document, inputs)
         paths = {}
-        for source in inputs.sources:
-            content = contents[source.pointer]
-            paths[source.pointer] = (self._inputs.tree(content), content.rooted(source.path))
+        for field in inputs.sources:
+            content = contents[field.pointer]
+            paths[field.pointer] = (self._input_reader.tree(content), content.rooted(field.path))
         return paths
 
     def project(self, document: DesiredUnit) -> Project:
         """Return the project at a unit's source commit. Raises NYL-SOURCE-MISSING."""
-        return self.workspace.project_at(self._main(document).commit)
+        return self.workspace.project_at(self._project_content(document).commit)
 
     def project_directory(self, document: DesiredUnit) -> tuple[SourceTree, str]:
         """Return the tree and the project directory of a unit's source commit. Raises NYL-SOURCE-MISSING."""
-        content = self._main(document)
-        return self._inputs.tree(content), content.folder
+        content = self._project_content(document)
+        return self._input_reader.tree(content), content.folder
 
     @cached_property
-    def _inputs(self) -> InputReader:
+    def _input_reader(self) -> InputReader:
         return InputReader(self.workspace.cache, self._readers)
 
     @cached_property
@@ -130,17 +130,18 @@ class RecordedUnits(Struct, dict=True):
         unit = self._checked(document)
         inputs = declared_inputs(unit).afterwards
         contents = UnitContents(unit, inputs, self._unit_contents(document, inputs), document.inputs.sources)
-        read = self._inputs.read([contents])
+        files_by_unit = self._input_reader.read([contents])
         has_producers = unit.rendered.depends_on or document.provenance
         if is_terraform(unit.rendered) and has_producers:
-            unit = replace(unit, rendered=replace(unit.rendered, sensitive_reads=self._sensitive_reads(document)))
-        return RecordedUnit(document, unit, plan_checkouts(contents, read[unit.name]))
+            sensitive_names = self._sensitive_output_names(document)
+            unit = replace(unit, rendered=replace(unit.rendered, sensitive_reads=sensitive_names))
+        return RecordedUnit(document, unit, plan_checkouts(contents, files_by_unit[unit.name]))
 
-    def _sensitive_reads(self, document: DesiredUnit) -> tuple[str, ...]:
+    def _sensitive_output_names(self, document: DesiredUnit) -> tuple[str, ...]:
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
-        commit = self._main(document).commit
+        commit = self._project_content(document).commit
         names: list[str] = []
         with suppress(NylError):  # A project that no longer loads must not prevent a teardown.
             if commit not in self._edges:
@@ -151,15 +152,18 @@ class RecordedUnits(Struct, dict=True):
         return tuple(names)
 
     def _unit_contents(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
-        main = self._main(document)
+        project_content = self._project_content(document)
         if inputs.needs_checkout:
-            self.workspace.check_project_at(main.commit)
-        contents = {MAIN: main}
-        for source in inputs.sources:
-            contents[source.pointer] = main if _follows_main(document, source) else self._field(document, source, main)
+            self.workspace.check_project_at(project_content.commit)
+        contents = {MAIN: project_content}
+        for field in inputs.sources:
+            if _is_in_source_commit(document, field):
+                contents[field.pointer] = project_content
+            else:
+                contents[field.pointer] = self._field_content(document, field, project_content)
         return contents
 
-    def _main(self, document: DesiredUnit) -> Content:
+    def _project_content(self, document: DesiredUnit) -> Content:
         override = self.source_commit
         if override is not None:
             return self._content(None, override)
@@ -170,18 +174,19 @@ class RecordedUnits(Struct, dict=True):
         if document.unit.kind == SCRIPT_KIND and document.deletion is not None:
             # A script can read files that are not its inputs, so another commit's files may name other resources.
             return self._content(None, commit)
-        return self._recorded_content(document, MAIN, None, commit, partial(self._main_substitutes, document))
+        substitutes = partial(self._project_substitutes, document)
+        return self._content_or_substitute(document, MAIN, url=None, commit=commit, search=substitutes)
 
-    def _field(self, document: DesiredUnit, source: SourceField, main: Content) -> Content:
-        record = document.inputs.sources[source.pointer]
-        substitutes = partial(self._field_substitutes, document, source, main)
-        return self._recorded_content(document, source.pointer, record.repository, record.commit, substitutes)
+    def _field_content(self, document: DesiredUnit, field: SourceField, project_content: Content) -> Content:
+        record = document.inputs.sources[field.pointer]
+        substitutes = partial(self._field_substitutes, document, field, project_content)
+        return self._content_or_substitute(document, field.pointer, record.repository, record.commit, substitutes)
 
-    def _recorded_content(
-        self, document: DesiredUnit, source: str, url: str | None, commit: str, search: Callable[[], Iterator[Content]]
+    def _content_or_substitute(
+        self, document: DesiredUnit, pointer: str, url: str | None, commit: str, search: Callable[[], Iterator[Content]]
     ) -> Content:
         """Return a recorded commit's files, or else the first result of `search`. Raises NYL-SOURCE-MISSING."""
-        key = (document.unit.name, source, commit)
+        key = (document.unit.name, pointer, commit)
         if key in self._substitutes:
             return self._substitutes[key]
         try:
@@ -192,35 +197,37 @@ class RecordedUnits(Struct, dict=True):
                 raise
         return self._substitutes.setdefault(key, substitute)
 
-    def _main_substitutes(self, document: DesiredUnit) -> Iterator[Content]:
+    def _project_substitutes(self, document: DesiredUnit) -> Iterator[Content]:
         for commit in self._versions.commits_with_spec(document):
             content = self._content(None, commit)
-            unit = self._checked(document)
-            fields = (source.pointer for source in declared_inputs(unit).sources if _follows_main(document, source))
-            contents = dict.fromkeys((MAIN, *fields), content)
+            fields = declared_inputs(self._checked(document)).sources
+            pointers = [field.pointer for field in fields if _is_in_source_commit(document, field)]
+            contents = dict.fromkeys((MAIN, *pointers), content)
             if self._has_recorded_files(document, contents, contents.keys()):
                 yield content
 
-    def _field_substitutes(self, document: DesiredUnit, source: SourceField, main: Content) -> Iterator[Content]:
-        if source.revision is None:
+    def _field_substitutes(
+        self, document: DesiredUnit, field: SourceField, project_content: Content
+    ) -> Iterator[Content]:
+        if field.revision is None:
             return
-        url = document.inputs.sources[source.pointer].repository
+        url = document.inputs.sources[field.pointer].repository
         remote = self._remote(url)
-        for commit in recent_commits(remote.refs, remote.revision(source.revision), SEARCH_DEPTH):
+        for commit in recent_commits(remote.refs, remote.revision(field.revision), SEARCH_DEPTH):
             content = self._content(url, commit)
-            if self._has_recorded_files(document, {MAIN: main, source.pointer: content}, {source.pointer}):
+            if self._has_recorded_files(document, {MAIN: project_content, field.pointer: content}, {field.pointer}):
                 yield content
 
     def _has_recorded_files(
-        self, document: DesiredUnit, contents: Mapping[str, Content], sources: Collection[str]
+        self, document: DesiredUnit, contents: Mapping[str, Content], pointers: Collection[str]
     ) -> bool:
         """Return whether a unit's globs select its recorded files in these of its sources."""
         unit = self._checked(document)
         declared = declared_inputs(unit)
-        inputs = replace(declared, files=tuple(files for files in declared.files if files.source in sources))
+        inputs = replace(declared, files=tuple(files for files in declared.files if files.source in pointers))
         with suppress(NylError):  # a glob without matches
-            found = self._inputs.read([UnitContents(unit, inputs, contents, {})])[unit.name].record
-            return _has_same_files(document.inputs, found, sources)
+            found = self._input_reader.read([UnitContents(unit, inputs, contents, {})])[unit.name].record
+            return _has_same_files(document.inputs, found, pointers)
         return False
 
     def _checked(self, document: DesiredUnit) -> CheckedUnit:
@@ -262,20 +269,17 @@ def as_checked(document: DesiredUnit, driver: Driver, workspace: Workspace) -> C
     return CheckedUnit(rendered, driver, (), frozenset(), frozenset())
 
 
-def _follows_main(document: DesiredUnit, source: SourceField) -> bool:
-    record = document.inputs.sources.get(source.pointer)
+def _is_in_source_commit(document: DesiredUnit, field: SourceField) -> bool:
+    record = document.inputs.sources.get(field.pointer)
     return record is None or (record.repository is None and record.commit == document.source_commit)
 
 
-def _has_same_files(recorded: InputRecord, found: InputRecord, sources: Collection[str]) -> bool:
+def _has_same_files(recorded: InputRecord, found: InputRecord, pointers: Collection[str]) -> bool:
     """Compare the files of some sources. Earlier releases did not mark the unused ones."""
     unused = {(file.source, file.path) for file in (*recorded.files, *found.files) if file.unused}
-    before, after = (
-        {
-            (file.source, file.path, file.digest, file.executable)
-            for file in inputs.files
-            if file.source in sources and (file.source, file.path) not in unused
-        }
-        for inputs in (recorded, found)
-    )
-    return before == after
+
+    def used_files(inputs: InputRecord) -> set[tuple[object, ...]]:
+        files = (file for file in inputs.files if file.source in pointers and (file.source, file.path) not in unused)
+        return {(file.source, file.path, file.digest, file.executable) for file in files}
+
+    return used_files(recorded) == used_files(found)

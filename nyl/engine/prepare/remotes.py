@@ -69,7 +69,7 @@ class SourceRemote:
         if workspace.is_local and isinstance(self.refs, Remote):
             self.refs = Offline(self.refs, is_mirror=url is not None)
         self.repository = self.refs.repository
-        self._tips: dict[str, str | None] = {}
+        self._unwatched_tips: dict[str, str | None] = {}
         self._contents: dict[str, Content] = {}
 
     @cached_property
@@ -109,17 +109,17 @@ class SourceRemote:
         """The full name of the checked-out branch, or the names that CI variables give a detached checkout."""
         if self.attached_branch:
             return (self.attached_branch,)
-        names = []
+        refs = []
         for name in filter(None, map(self._workspace.environ.get, _BRANCH_VARIABLES)):
             with suppress(NylError):  # Buildkite names the branch of a fork `owner:branch`.
-                names.append(self._candidates(name.removeprefix(_BRANCHES))[0])
-        return tuple(name for name in names if name.startswith(_BRANCHES))
+                refs.append(self._candidate_refs(name.removeprefix(_BRANCHES))[0])
+        return tuple(ref for ref in refs if ref.startswith(_BRANCHES))
 
     @cached_property
     def checkout_branch(self) -> str | None:
         """The full name of the checkout's branch, if known. A CI variable counts if the remote has that branch."""
-        known = (ref for ref in self.branch_names if self.fetched_tips([ref]) or self.refs.list(ref))
-        return self.attached_branch or next(known, None)
+        on_remote = (ref for ref in self.branch_names if self.fetched_tips([ref]) or self.refs.list(ref))
+        return self.attached_branch or next(on_remote, None)
 
     def is_branch_tip(self, commit: str, as_of: str | None) -> bool:
         """Check whether a branch points to the commit. Offline, the known tips may be as outdated as the commit."""
@@ -136,7 +136,8 @@ class SourceRemote:
             return f"run `git switch {shlex.quote(branch)}` and try again"
         if self._workspace.is_local:
             return f"run `git rebase --autostash {tip}` and try again"
-        option = "" if is_ancestor(self.repository, self._workspace.head or tip, [tip]) else "--rebase "
+        is_fast_forward = is_ancestor(self.repository, self._workspace.head or tip, [tip])
+        option = "" if is_fast_forward else "--rebase "
         return f"run `git pull {option}{shlex.quote(remote)} {shlex.quote(branch)}` and try again"
 
     def watch(self, patterns: Iterable[str], revision: str | None = None) -> None:
@@ -150,25 +151,25 @@ class SourceRemote:
         wanted.update(pattern for pattern in patterns if "*" not in pattern)
         if revision is not None:
             with suppress(NylError):
-                wanted.update(self._candidates(revision))
+                wanted.update(self._candidate_refs(revision))
 
     def tips(self, *refs: str) -> dict[str, str]:
         """Fetch refs without history. Those that this invocation has already fetched are not fetched again."""
-        if not isinstance(self.refs, WatchingRemote):
-            for ref in set(refs) - self._tips.keys():
-                self._tips[ref] = self.refs.fetch_tips([ref]).get(ref)
-            return {ref: oid for ref in refs if (oid := self._tips[ref])}
-        watched = self._workspace.watched_refs
-        self.watch(refs)
-        if pending := watched.wanted - watched.fetched.keys():
-            self.refs.fetch_tips(sorted(pending))
-        return {ref: oid for ref in refs if (oid := watched.fetched[ref])}
+        if isinstance(self.refs, WatchingRemote):
+            self._fetch_with_watched(refs)
+            fetched = self._workspace.watched_refs.fetched
+        else:
+            fetched = self._unwatched_tips
+            for ref in set(refs) - fetched.keys():
+                fetched[ref] = self.refs.fetch_tips([ref]).get(ref)
+        return {ref: tip for ref in refs if (tip := fetched[ref])}
 
     def revision_ref(self, revision: str) -> str:
         """Return a revision's full ref: the branch, unless only a tag has that name."""
-        candidates = self._candidates(revision)
+        candidates = self._candidate_refs(revision)
         self.watch(candidates)
-        return next(filter(self.tips, candidates), candidates[0])
+        existing = (ref for ref in candidates if self.tips(ref))
+        return next(existing, candidates[0])
 
     def known_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return the locally known tips of the given refs without contacting the remote."""
@@ -179,21 +180,24 @@ class SourceRemote:
             return [*self.refs.tips(named)]
         if isinstance(self.refs, EmbeddedRemote):
             return list(self.refs.list(*named).values())
-        local = [
+        tracking_refs = [
             f"refs/remotes/{remote_name(self.repository)}/{ref.removeprefix(_BRANCHES)}"
             for ref in named
             if ref.startswith(_BRANCHES) or ref == _DEFAULT_BRANCH
         ]
-        local += [self.refs.kept_ref(ref) for ref in named]
-        return [commit for ref in local if (commit := self.objects.resolve(ref))]
+        private_copies = [self.refs.kept_ref(ref) for ref in named]
+        return [commit for ref in tracking_refs + private_copies if (commit := self.objects.resolve(ref))]
 
     def has_dropped_history(self, commit: str, tips: Mapping[str, str]) -> bool:
         """Check whether a force push removed a commit, or one that it is based on, from the refs in `tips`."""
         if not isinstance(self.refs, WatchingRemote):
             return False
-        tracking = filter(None, (self.refs.tracking_ref(self.spelled(ref)) for ref in tips))
-        bases = {base for name in tracking for base in last_shared_commits(self.repository, commit, name)}
-        return any(search_history(self.refs, base, tips.values()) is False for base in bases)
+        once_on_remote = set[str]()
+        for ref in tips:
+            branch = self.spelled(ref)
+            if tracking_ref := self.refs.tracking_ref(branch):
+                once_on_remote.update(last_shared_commits(self.repository, commit, tracking_ref))
+        return any(search_history(self.refs, ancestor, tips.values()) is False for ancestor in once_on_remote)
 
     def presumed_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return `known_tips`, or the likely default branch's if the command will confirm it.
@@ -201,10 +205,11 @@ class SourceRemote:
         CI checkouts do not record the default branch, and querying it takes a round trip.
         """
         tips = self.known_tips(patterns)
-        may_presume = self._workspace.watched_refs.confirms_sources and self.repository.is_shallow
-        if tips or not may_presume or _DEFAULT_BRANCH not in patterns:
-            return tips
-        return self.known_tips([_BRANCHES + name for name in _USUAL_DEFAULTS])
+        may_guess = self._workspace.watched_refs.confirms_sources and self.repository.is_shallow
+        lacks_default_branch = not tips and _DEFAULT_BRANCH in patterns
+        if lacks_default_branch and may_guess:
+            return self.known_tips([_BRANCHES + name for name in _USUAL_DEFAULTS])
+        return tips
 
     def confirm_later(self, environment: str, commit: str, revisions: Sequence[str], patterns: Sequence[str]) -> None:
         """Record a commit that was accepted by `presumed_tips`, and add those refs to the next fetch."""
@@ -228,9 +233,10 @@ class SourceRemote:
 
         Refs that were fetched together with the state commit `as_of` are not fetched again.
         """
+        fetched_with = self._workspace.watched_refs.fetched_with
         if self.is_embedded:
             tips = self.known_tips(refs)
-        elif all(as_of in self._workspace.watched_refs.fetched_with.get(ref, ()) for ref in refs):
+        elif all(as_of in fetched_with.get(ref, ()) for ref in refs):
             tips = self.fetched_tips(refs)
         else:
             self.watch(refs)
@@ -246,21 +252,22 @@ class SourceRemote:
         """Return the current tips of the branch and the tag with this name. An ID or expression has none."""
         if _is_commit_id(revision) or _ANCESTRY.fullmatch(revision) or _LOCAL_EXPRESSION.match(revision):
             return []
-        return self.current_tips(*self._candidates(revision), as_of=as_of)
+        return self.current_tips(*self._candidate_refs(revision), as_of=as_of)
 
     def matching_tips(self, globs: Sequence[str]) -> dict[str, str]:
         """List the refs that match the globs, with their commits, in the order of the globs."""
         if not globs:
             return {}
         prefixes = [glob.partition("*")[0] + "*" for glob in globs]
-        listing = (self.refs.list_commits if isinstance(self.refs, Remote) else self.refs.list)(*prefixes)
+        list_refs = self.refs.list_commits if isinstance(self.refs, Remote) else self.refs.list
+        listing = list_refs(*prefixes)
         return {ref: listing[ref] for glob in globs for ref in sorted(listing) if fnmatchcase(ref, glob)}
 
     def has_commit(self, commit: str) -> bool:
         """Fetch a missing commit's files and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE."""
         if self.objects.resolve(commit) is not None:
             return True
-        self.tips()
+        self._fetch_with_watched(())
         return fetch_commit(self.repository, self.refs, commit)
 
     def revision(self, revision: str) -> str:
@@ -268,29 +275,24 @@ class SourceRemote:
         if _LOCAL_EXPRESSION.match(revision):
             return self._evaluate(revision, revision)
         if relative := _ANCESTRY.fullmatch(revision):
-            start = self.revision(relative[1])
-            for _ in deepening(self.refs, start):
-                with suppress(NylError):
-                    return self._evaluate(start + relative[2], revision)
-            return self._evaluate(start + relative[2], revision)
+            return self._ancestor(self.revision(relative[1]), relative[2], revision)
         if _is_commit_id(revision):
-            return self._commit(revision)
+            return self._require_commit(revision)
         ref = self.revision_ref(revision)
         if commit := self.objects.resolve(self.tips(ref).get(ref, "")):
-            if isinstance(self.refs, WatchingRemote) and commit != self.objects.resolve(self.refs.kept_ref(ref)):
-                self.repository.git("update-ref", self.refs.kept_ref(ref), commit)  # for --local
+            self._keep_for_offline_use(ref, commit)
             return commit
         local = self._local_revision(revision) if self.is_project else None
         if local is None:
-            raise self._missing(f"Revision {revision} was not found in {self.description}.", revision)
+            raise self._missing_error(f"Revision {revision} was not found in {self.description}.", revision)
         return local
 
     def pinned(self, commit: str, revision: str) -> str:
         """Return a pinned commit, fetching it if necessary. Raises NYL-SOURCE-MISSING."""
-        fetch_nearby(self.refs, commit, self.known_tips(self._candidates(revision)))
+        fetch_nearby(self.refs, commit, self.known_tips(self._candidate_refs(revision)))
         if self.objects.resolve(commit) is None:
             self.tips(self.revision_ref(revision))
-        return self._commit(commit)
+        return self._require_commit(commit)
 
     @property
     def default_pattern(self) -> str:
@@ -300,16 +302,15 @@ class SourceRemote:
         """
         if not self.is_embedded:
             return _DEFAULT_BRANCH
-        remembered = self.refs.remote_default() if isinstance(self.refs, Offline) else None
-        if remembered is not None:
-            return remembered
-        wanted = [self.repository.config("init.defaultBranch") or "", "main"]
-        for name in (candidate for candidate in wanted if candidate):
-            if self.objects.resolve(_BRANCHES + name):
+        recorded_by_clone = self.refs.remote_default() if isinstance(self.refs, Offline) else None
+        if recorded_by_clone is not None:
+            return recorded_by_clone
+        for name in (self.repository.config("init.defaultBranch"), "main"):
+            if name and self.objects.resolve(_BRANCHES + name):
                 return _BRANCHES + name
         branch = self.refs.default_branch()
         if branch is None:
-            raise self._missing(f"{self.description} has no default branch: its HEAD is detached.", "")
+            raise self._missing_error(f"{self.description} has no default branch: its HEAD is detached.", revision="")
         return branch
 
     def spelled(self, pattern: str) -> str:
@@ -318,7 +319,27 @@ class SourceRemote:
             return pattern
         return self.refs.default_branch() or f"{pattern}, which does not point to a branch"
 
-    def _candidates(self, revision: str) -> tuple[str, ...]:
+    def _fetch_with_watched(self, refs: Sequence[str]) -> None:
+        if not isinstance(self.refs, WatchingRemote):
+            return
+        self.watch(refs)
+        watched = self._workspace.watched_refs
+        if not_fetched := watched.wanted - watched.fetched.keys():
+            self.refs.fetch_tips(sorted(not_fetched))
+
+    def _keep_for_offline_use(self, ref: str, commit: str) -> None:
+        if isinstance(self.refs, WatchingRemote):
+            private_copy = self.refs.kept_ref(ref)
+            if commit != self.objects.resolve(private_copy):
+                self.repository.git("update-ref", private_copy, commit)
+
+    def _ancestor(self, commit: str, suffix: str, revision: str) -> str:
+        for _ in deepening(self.refs, commit):
+            with suppress(NylError):
+                return self._evaluate(commit + suffix, revision)
+        return self._evaluate(commit + suffix, revision)
+
+    def _candidate_refs(self, revision: str) -> tuple[str, ...]:
         check_ref_name(revision)
         if revision.startswith("refs/"):
             return (revision,)
@@ -327,7 +348,8 @@ class SourceRemote:
     def _local_revision(self, revision: str) -> str | None:
         """Only a full ID can be fetched, so a shallow clone searches for an abbreviated one, nearest commits first."""
         commit = self.objects.resolve(revision)
-        if commit or not (_ABBREVIATED_ID.fullmatch(revision) and self.repository.is_shallow):
+        may_be_unfetched = not commit and _ABBREVIATED_ID.fullmatch(revision) and self.repository.is_shallow
+        if not may_be_unfetched:
             return commit
         if not isinstance(self.refs, Remote) or self._workspace.is_local or self._workspace.head is None:
             return None
@@ -346,13 +368,13 @@ class SourceRemote:
             raise NylError(Code.SOURCE_MISSING, f"Revision {revision} does not refer to a commit.", fix)
         return commit
 
-    def _commit(self, commit: str) -> str:
+    def _require_commit(self, commit: str) -> str:
         found = self.objects.resolve(commit) if self.has_commit(commit) else None
         if found is None:
-            raise self._missing(f"Commit {commit} was not found in {self.description}.", commit)
+            raise self._missing_error(f"Commit {commit} was not found in {self.description}.", commit)
         return found
 
-    def _missing(self, message: str, revision: str) -> NylError:
+    def _missing_error(self, message: str, revision: str) -> NylError:
         return NylError(
             Code.SOURCE_MISSING,
             message,

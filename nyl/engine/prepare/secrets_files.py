@@ -36,11 +36,11 @@ _IN_WORKFLOW = "start the workflow from a commit that has the newer file"
 _NO_ACTION = "no action is needed, because no unit has received the newer value"
 
 
-class _Newer(Struct, frozen=True):
+class _MissingChanges(Struct, frozen=True):
     """The changes in a commit's file that the checkout lacks."""
 
     keys: frozenset[str] = frozenset()
-    is_descendant: bool = False
+    is_checkout_behind: bool = False
 
 
 class SecretsFile:
@@ -79,30 +79,28 @@ class SecretsFile:
 
     def check_source(self, source: Source, keys: Collection[str]) -> None:
         """Raise NYL-SECRET-OUTDATED if the source commit has changes to these keys that the checkout lacks."""
-        if self._newer(source.tip).keys.isdisjoint(keys):
+        if self._compare_with_checkout(source.tip).keys.isdisjoint(keys):
             return
         commit = source.tip[:12]
         fix = f"run `git merge {commit}` or check out that commit, and try again"
-        for tip in self._tips:
+        for tip in self._ref_by_tip:
             if is_ancestor(self._workspace.repository, source.tip, [tip]):
                 fix = self._update_step(tip, may_pull=self._is_own_branch(tip) or self._is_detached_behind(tip))
-        raise self._outdated(f"commit {commit}, which {self._environment} deploys", fix)
+        raise self._outdated(f"commit {commit}", f"which {self._environment} deploys", fix)
 
     def check_deployed(self, observed: Iterable[ObservedUnit], keys: Collection[str]) -> None:
         """Raise NYL-SECRET-OUTDATED if a unit has already run with a newer value of one of these keys."""
         # A key that was added later has no old value to deploy.
-        current = self.current.versions(keys)
+        checkout_ids = self.current.versions(keys)
         for document in observed:
-            deployed = document.receipt.secret_versions if document.receipt else {}
-            for key, version in deployed.items():
-                if key not in current or current[key] == version:
+            deployed_ids = document.receipt.secret_versions if document.receipt else {}
+            for key, deployed_id in deployed_ids.items():
+                if key not in checkout_ids or checkout_ids[key] == deployed_id:
                     continue
-                for tip, newer in self._newer_tips.items():
-                    # A release branch may keep other secrets than the default branch.
-                    is_from_tip = newer.is_descendant or self.at(tip).versions([key]).get(key) == version
-                    if key in newer.keys and is_from_tip:
-                        other = f"{self._branch(tip)}, and unit {document.unit.name} last ran with another {key}"
-                        raise self._outdated(other, self._update_step(tip, may_pull=self._is_own_branch(tip)))
+                if tip := self._tip_that_rotated(key, deployed_id):
+                    branch = self._branch(tip)
+                    fix = self._update_step(tip, may_pull=self._is_own_branch(tip))
+                    raise self._outdated(branch, f"and unit {document.unit.name} last ran with another {key}", fix)
 
     def merged_keys(self, source: Source, keys: Collection[str]) -> set[str]:
         """Return the keys whose value is in the source commit or on the default branch, and has no newer one."""
@@ -110,30 +108,33 @@ class SecretsFile:
         if self._proposed:
             commits.append(self._proposed)
         with suppress(NylError):  # There may be no default branch.
-            commits += self._tips_of(self._remote.default_pattern)
-        current = self.current.versions(keys).items()
-        merged = {key for commit in commits for key, _ in self.at(commit).versions(keys).items() & current}
+            commits += self._read_tips(self._remote.default_pattern)
+        checkout_ids = self.current.versions(keys)
+        merged = set[str]()
+        for commit in commits:
+            commit_ids = self.at(commit).versions(keys)
+            merged.update(key for key in checkout_ids if commit_ids.get(key) == checkout_ids[key])
         return merged - self.replaced_keys(source)
 
     def replaced_keys(self, source: Source) -> frozenset[str]:
         """Return the keys that have a newer value upstream or in the source commit."""
-        return self._newer(source.tip).keys.union(*(newer.keys for newer in self._newer_tips.values()))
+        in_source = self._compare_with_checkout(source.tip).keys
+        return in_source.union(*(missing.keys for missing in self._missing_by_tip.values()))
 
     def upstream_warnings(self, keys: Collection[str]) -> list[Diagnostic]:
         """Warn if the checkout is behind a rotation of these keys. Call it after `check_deployed`."""
-        for tip, newer in self._newer_tips.items():
-            replaced = sorted(newer.keys.intersection(keys))
-            if replaced and newer.is_descendant:
-                other = f"{self._branch(tip)}, which has changed {enumerated(replaced)}"
-                step = self._update_step(tip, may_pull=self._is_own_branch(tip))
-                error = self._outdated(other, f"to deploy the newer value too, {step}", _NO_ACTION)
+        for tip, missing in self._missing_by_tip.items():
+            replaced = sorted(missing.keys.intersection(keys))
+            if replaced and missing.is_checkout_behind:
+                branch = self._branch(tip)
+                fix = f"to deploy the newer value too, {self._update_step(tip, may_pull=self._is_own_branch(tip))}"
+                error = self._outdated(branch, f"which has changed {enumerated(replaced)}", fix, _NO_ACTION)
                 return [replace(error.diagnostic, severity=Severity.WARNING)]
         return []
 
     def uncommitted_warnings(self) -> Iterator[Diagnostic]:
         """Warn if the file has uncommitted changes, which units receive although they receive no other ones."""
-        path = self._path(self._workspace.project_folder, self.name)
-        if path is not None and worktree_changes(self._workspace.repository, path):
+        if self._has_uncommitted_changes():
             yield Diagnostic(
                 Code.SECRET_UNCOMMITTED,
                 f"{self.name} has uncommitted changes, which the units of {self._environment} receive.",
@@ -142,63 +143,77 @@ class SecretsFile:
                 self._environment,
             )
 
-    def _outdated(self, other: str, fix: str, in_workflow: str = _IN_WORKFLOW) -> NylError:
-        message = f"The checkout has an older {self.name} than {other}."
-        step = Sentence(Phrase(fix, in_workflow=in_workflow))
+    def _has_uncommitted_changes(self) -> bool:
+        path = self._path(self._workspace.project_folder, self.name)
+        return path is not None and bool(worktree_changes(self._workspace.repository, path))
+
+    def _tip_that_rotated(self, key: str, deployed_id: str) -> str | None:
+        for tip, missing in self._missing_by_tip.items():
+            # A release branch may keep other secrets than the default branch.
+            is_relevant = missing.is_checkout_behind or self.at(tip).versions([key]).get(key) == deployed_id
+            if key in missing.keys and is_relevant:
+                return tip
+        return None
+
+    def _outdated(self, commit_or_branch: str, detail: str, fix: str, fix_in_workflow: str = _IN_WORKFLOW) -> NylError:
+        message = f"The checkout has an older {self.name} than {commit_or_branch}, {detail}."
+        step = Sentence(Phrase(fix, in_workflow=fix_in_workflow))
         return NylError(Code.SECRET_OUTDATED, message, step, environment=self._environment)
 
     def _update_step(self, tip: str, *, may_pull: bool) -> str:
         """Return how to get a tip's secrets. Pulling would add unreleased code to a tag, a hotfix or a release."""
         if may_pull:
-            return self._remote.update_step(self._tips[tip], tip)
+            return self._remote.update_step(self._ref_by_tip[tip], tip)
         retry = ", then commit, push and try again" if self._remote.branch_names else " and try again"
         path = self._path(self._workspace.project_folder, self.name)
-        newer = self._newer_tips[tip]
-        has_own_changes = self.current.changed_keys(self.at(tip)) != newer.keys or any(self.uncommitted_warnings())
+        missing_keys = self._missing_by_tip[tip].keys
+        differing_keys = self.current.changed_keys(self.at(tip))
+        has_own_changes = differing_keys != missing_keys or self._has_uncommitted_changes()
         # If the tip reads another file, the one with the checkout's name is missing there, or stale.
         if has_own_changes or path is None or path != self._path_at(tip):
             return f"copy the newer values from {self._branch(tip)} with `sops edit`{retry}"
         return f"run `git checkout {tip[:12]} -- {shlex.quote(f':/{path}')}`{retry}"
 
     def _is_own_branch(self, tip: str) -> bool:
-        return self._remote.spelled(self._tips[tip]) in self._remote.branch_names
+        return self._remote.spelled(self._ref_by_tip[tip]) in self._remote.branch_names
 
     def _is_detached_behind(self, tip: str) -> bool:
-        return not self._remote.branch_names and self._newer_tips[tip].is_descendant
+        return not self._remote.branch_names and self._missing_by_tip[tip].is_checkout_behind
 
     def _branch(self, tip: str) -> str:
-        return f"branch {self._remote.spelled(self._tips[tip]).removeprefix('refs/heads/')}"
+        return f"branch {self._remote.spelled(self._ref_by_tip[tip]).removeprefix('refs/heads/')}"
 
     @cached_property
-    def _tips(self) -> Mapping[str, str]:
+    def _ref_by_tip(self) -> Mapping[str, str]:
         """The tips of the default branch and of the checkout's branch, with their refs."""
         remote = self._remote
         with suppress(NylError):  # There may be no default branch, and a teardown does not need the project's remote.
-            return self._tips_of(remote.default_pattern, *remote.branch_names)
+            return self._read_tips(remote.default_pattern, *remote.branch_names)
         return {}
 
-    def _tips_of(self, *refs: str) -> dict[str, str]:
+    def _read_tips(self, *refs: str) -> dict[str, str]:
         remote = self._remote
         if remote.is_embedded:
             return {tip: ref for ref in refs for tip in remote.known_tips([ref])}
         return {tip: ref for ref, tip in remote.tips(*refs).items()}
 
     @cached_property
-    def _newer_tips(self) -> Mapping[str, _Newer]:
-        return {tip: self._newer(tip) for tip in self._tips}
+    def _missing_by_tip(self) -> Mapping[str, _MissingChanges]:
+        return {tip: self._compare_with_checkout(tip) for tip in self._ref_by_tip}
 
-    def _newer(self, commit: str) -> _Newer:
+    def _compare_with_checkout(self, commit: str) -> _MissingChanges:
         """Compare a commit with the checkout. A shallow clone is deepened only if their secrets differ."""
         head = self._proposed or self._workspace.head
         if head is None or head == commit:
-            return _Newer()
+            return _MissingChanges()
         theirs = self.at(commit)
-        different = theirs.changed_keys(self.current) & theirs.changed_keys(self.at(head))
-        if not different:
-            return _Newer()
-        base = fetch_merge_base(self._remote.refs, commit, head)
-        missing = missing_changes(self.at(base) if base else SopsFile(), self.at(head), theirs)
-        return _Newer(frozenset(different & missing), is_descendant=base == head)
+        differing_keys = theirs.changed_keys(self.current) & theirs.changed_keys(self.at(head))
+        if not differing_keys:
+            return _MissingChanges()
+        merge_base = fetch_merge_base(self._remote.refs, commit, head)
+        base = self.at(merge_base) if merge_base else SopsFile()
+        changed_by_them = missing_changes(base, ours=self.at(head), theirs=theirs)
+        return _MissingChanges(frozenset(differing_keys & changed_by_them), is_checkout_behind=merge_base == head)
 
     def _read(self, commit: str) -> SopsFile:
         workspace = self._workspace

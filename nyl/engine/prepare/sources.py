@@ -85,31 +85,35 @@ class Source(Struct, frozen=True):
 def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
     """Select and check the source commit. Raises NYL-SOURCE-MISSING and NYL-SOURCE-UNREACHABLE."""
     remote = SourceRemote(workspace)
-    wanted = environment.source
+    declared = environment.source
+    needs_protected_ref = not environment.allow_unprotected_source
     if override is not None:
         source = Source(remote.revision(override), override)
-    elif wanted.commit is not None and wanted.revision is not None:
-        source = Source(remote.pinned(wanted.commit, wanted.revision))
-        _require_reachable(remote, environment, source.commit, [wanted.revision])
+    elif declared.commit is not None and declared.revision is not None:
+        source = Source(remote.pinned(declared.commit, declared.revision))
+        _require_reachable(remote, environment, source.commit, revisions=[declared.revision])
         return source
-    elif (revision := wanted.revision or wanted.commit) is not None:
+    elif (revision := declared.revision or declared.commit) is not None:
         source = Source(remote.revision(revision))
     else:
         source = Source(head_commit(workspace))
-        if not environment.allow_unprotected_source:
+        if needs_protected_ref:
             workspace.watched_refs.include_recent_history()
-    if not environment.allow_unprotected_source:
-        _require_reachable(remote, environment, source.commit, [])
+    if needs_protected_ref:
+        _require_reachable(remote, environment, source.commit, revisions=[])
         if any("*" in pattern for pattern in environment.protected_refs or ()):
-            remote.watch(_own_refs(remote, environment, source.commit))  # Refs without a glob are already watched.
+            # Refs without a glob are already watched.
+            remote.watch(_likeliest_refs(remote, environment, source.commit))
     return source
 
 
 def as_squashed(workspace: Workspace, source: Source) -> str:
     """Return a proposal as a single commit on top of its base. Any other source commit is returned unchanged."""
     proposal = source.proposal
-    base = proposal.base if proposal else None
-    if base is None and proposal and proposal.branch:
+    if proposal is None:
+        return source.commit
+    base = proposal.base
+    if base is None and proposal.branch:
         ref = f"refs/heads/{proposal.branch}"
         base = SourceRemote(workspace).tips(ref).get(ref)
     return squash_commit(workspace.repository, source.commit, base) if base else source.commit
@@ -137,12 +141,15 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
     for a merged feature branch, it is every protected branch that contains the commit, unless the commit is the tip
     of a protected ref. Each tip was read no earlier than the state commit `as_of`.
     """
-    for tips in _candidate_tips(remote, environment, commit, as_of):
-        # Offline, a branch has several tips, and the local one may be behind the fetched one.
-        refs = {ref for ref, tip in tips if tip == commit}
-        candidates = [(ref, tip) for ref, tip in tips if tip != commit and (not refs or ref in refs)]
-        ahead = {tip: ref for ref, tip in candidates if precedes(remote.repository, remote.refs, commit, tip, ())}
-        if refs or ahead:
+    for group in _tip_groups(remote, environment, commit, as_of):
+        refs_at_commit = {ref for ref, tip in group if tip == commit}
+        other_tips = [(ref, tip) for ref, tip in group if tip != commit]
+        if refs_at_commit:
+            # Offline, a branch has several tips, and the local one may be behind the fetched one.
+            other_tips = [(ref, tip) for ref, tip in other_tips if ref in refs_at_commit]
+        ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, ())}
+        group_contains_commit = bool(refs_at_commit or ahead)
+        if group_contains_commit:
             # A branch that matches a glob was only listed, and the comparison fetched no files.
             return {tip: ref for tip, ref in ahead.items() if remote.has_commit(tip)}
     return {}
@@ -152,7 +159,7 @@ def allowed_tips(workspace: Workspace, environment: Environment) -> Iterator[str
     """Yield an environment's source commit if it has one, then fetch and yield the other refs that it may run from."""
     remote = SourceRemote(workspace)
     with suppress(NylError):
-        commit = decide_source(workspace, environment, None).commit
+        commit = decide_source(workspace, environment, override=None).commit
         confirm_reachable(workspace, environment)
         yield commit
     patterns = _protected_patterns(remote, environment)
@@ -183,10 +190,9 @@ def confirm_reachable(workspace: Workspace, environment: Environment) -> None:
     """
     for commit, revisions in sorted(workspace.unconfirmed.pop(environment.name, ())):
         remote = SourceRemote(workspace)
-        if not is_ancestor(
-            remote.repository, commit, remote.fetched_tips(_allowed_patterns(remote, environment, revisions))
-        ):
-            _search_remote(remote, environment, commit, revisions)
+        fetched_tips = remote.fetched_tips(_allowed_patterns(remote, environment, revisions))
+        if not is_ancestor(remote.repository, commit, fetched_tips):
+            _require_reachable_on_remote(remote, environment, commit, revisions)
 
 
 def snapshot_notice(environment: str, source: Source) -> tuple[Diagnostic, ...]:
@@ -241,41 +247,41 @@ class UnitSources(Struct, dict=True):
                 raise _needs_commit(unit.rendered)
             # A snapshot does not contain the files of submodules.
             inputs = replace(inputs, files=tuple(replace(files, submodules=False) for files in inputs.files))
-        contents = {MAIN: self._main}
+        contents = {MAIN: self._source_commit_files}
         records: dict[str, SourceRecord] = {}
-        for source in inputs.sources:
-            url = repository_url(source, self.repositories, unit.rendered.location)
-            content = self.content(url, source)
-            contents[source.pointer] = content
-            records[source.pointer] = SourceRecord(content.commit, content.rooted(source.path), url)
+        for field in inputs.sources:
+            url = repository_url(field, self.repositories, unit.rendered.location)
+            content = self.content(url, field)
+            contents[field.pointer] = content
+            records[field.pointer] = SourceRecord(content.commit, content.rooted(field.path), url)
         return UnitContents(unit, inputs, contents, records)
 
     @cached_property
-    def _main(self) -> Content:
+    def _source_commit_files(self) -> Content:
         return self.workspace.content(self.source.commit)
 
     def content(self, url: str | None, source: SourceField) -> Content:
         """Return the files of a source field, whose repository is `url`. Raises NylError if they are unavailable."""
         if url is None and source.revision is None:
-            return self._main
+            return self._source_commit_files
         commit = self._commit(url, source)
         return self._remote(url).content(commit)
 
-    def _commit(self, url: str | None, source: SourceField) -> str:
-        if source.revision is None:
+    def _commit(self, url: str | None, field: SourceField) -> str:
+        if field.revision is None:
             raise NylError(
                 Code.SOURCE_MISSING,
-                f"`{field_path(source.pointer, 'spec')}` refers to the repository {url} without a revision.",
+                f"`{field_path(field.pointer, 'spec')}` refers to the repository {url} without a revision.",
                 "add `revision`, and optionally `commit` to pin it",
             )
-        key = (url, source.revision, source.commit)
+        key = (url, field.revision, field.commit)
         if key not in self._commits:
             remote = self._remote(url)
-            if source.commit is None:
-                self._commits[key] = remote.revision(source.revision)
+            if field.commit is None:
+                self._commits[key] = remote.revision(field.revision)
             else:
-                self._commits[key] = remote.pinned(source.commit, source.revision)
-                _check_unit_pin(self.environment, remote, source.commit, source.revision)
+                self._commits[key] = remote.pinned(field.commit, field.revision)
+                _check_unit_pin(self.environment, remote, field.commit, field.revision)
         return self._commits[key]
 
     def _remote(self, url: str | None) -> SourceRemote:
@@ -303,10 +309,10 @@ def uncommitted_notice(
     if not changed:
         return ()
     projects = (workspace.worktree, workspace.project_at(source.commit))
-    relevant = {file for project in projects for file in _declarations(project, environment.name)}
-    changes = replace(workspace.content(source.commit), entries=_listing(changed))
+    relevant = {file for project in projects for file in _declaration_files(project, environment.name)}
+    changed_files = replace(workspace.content(source.commit), entries=_placeholder_listing(changed))
     for unit, inputs in units:
-        relevant.update(_input_files(unit, inputs, changes))
+        relevant.update(_input_files(unit, inputs, changed_files))
     if relevant.isdisjoint(changed):
         return ()
     setting = "" if environment.allow_unprotected_source else " (requires `spec.allowUnprotectedSource: true`)"
@@ -327,7 +333,7 @@ def _require_reachable(remote: SourceRemote, environment: Environment, commit: s
     if is_ancestor(remote.repository, commit, remote.presumed_tips(patterns)):
         remote.confirm_later(environment.name, commit, revisions, patterns)
     else:
-        _search_remote(remote, environment, commit, revisions)
+        _require_reachable_on_remote(remote, environment, commit, revisions)
 
 
 def _allowed_patterns(remote: SourceRemote, environment: Environment, revisions: Sequence[str]) -> tuple[str, ...]:
@@ -347,32 +353,43 @@ def _full_ref(pattern: str) -> str:
     return pattern if pattern.startswith("refs/") else f"refs/heads/{pattern}"
 
 
-def _search_remote(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
+def _require_reachable_on_remote(
+    remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]
+) -> None:
     patterns = [*_protected_patterns(remote, environment), *(remote.revision_ref(name) for name in revisions)]
-    found = remote.search(commit, patterns)
-    if not found:
-        reject_state_commit(remote.objects, commit, Code.SOURCE_UNREACHABLE)
-        # Deduplicate the default branch, which may be searched both by name and as HEAD.
-        searched = list(dict.fromkeys(map(remote.spelled, sorted(found.searched) or patterns)))
-        push = "" if remote.is_embedded else " and push"
-        fix = f"merge the commit into one of these refs{push}, choose another source, or change `spec.protectedRefs`"
-        if environment.protected_refs is None and "HEAD" in patterns and remote.refs.default_branch() is None:
-            branch = (remote.attached_branch or "main").removeprefix("refs/heads/")
-            fix = (
-                f"push {branch} and make it the remote's default branch, or add `protectedRefs: [{branch}]` to the spec"
-            )
-        advice = "" if revisions else _preview_advice(remote, environment, commit, searched)
-        if environment.source.promotion_path or remote.has_dropped_history(commit, found.searched):
-            advice = Sentence(advice, IF_REWRITTEN)
-        raise NylError(
-            Code.SOURCE_UNREACHABLE,
-            f"Commit {commit} is not reachable from any of: {enumerated(searched)} (of {remote.description}).",
-            Sentence(f"{fix} of {environment.name}", advice),
-            environment=environment.name,
+    result = remote.search(commit, patterns)
+    if result.is_reachable:
+        return
+    reject_state_commit(remote.objects, commit, Code.SOURCE_UNREACHABLE)
+    # Deduplicate the default branch, which may be searched both by name and as HEAD.
+    ref_names = list(dict.fromkeys(map(remote.spelled, sorted(result.searched) or patterns)))
+    fix = _unreachable_fix(remote, environment, patterns)
+    advice = "" if revisions else _plan_advice(remote, environment, commit, ref_names)
+    if environment.source.promotion_path or remote.has_dropped_history(commit, result.searched):
+        advice = Sentence(advice, IF_REWRITTEN)
+    raise NylError(
+        Code.SOURCE_UNREACHABLE,
+        f"Commit {commit} is not reachable from any of: {enumerated(ref_names)} (of {remote.description}).",
+        Sentence(fix, advice),
+        environment=environment.name,
+    )
+
+
+def _unreachable_fix(remote: SourceRemote, environment: Environment, patterns: Sequence[str]) -> str:
+    if environment.protected_refs is None and "HEAD" in patterns and remote.refs.default_branch() is None:
+        branch = (remote.attached_branch or "main").removeprefix("refs/heads/")
+        return (
+            f"push {branch} and make it the remote's default branch, "
+            f"or add `protectedRefs: [{branch}]` to the spec of {environment.name}"
         )
+    push = "" if remote.is_embedded else " and push"
+    return (
+        f"merge the commit into one of these refs{push}, choose another source, "
+        f"or change `spec.protectedRefs` of {environment.name}"
+    )
 
 
-def _preview_advice(remote: SourceRemote, environment: Environment, commit: str, protected: Sequence[str]) -> str:
+def _plan_advice(remote: SourceRemote, environment: Environment, commit: str, protected: Sequence[str]) -> str:
     """Return the clause of a fix that names the command that plans an unprotected HEAD, or '' if there is none."""
     if commit != remote.objects.resolve("HEAD"):
         return ""
@@ -399,7 +416,7 @@ def head_commit(workspace: Workspace) -> str:
     return workspace.head
 
 
-def _own_refs(remote: SourceRemote, environment: Environment, commit: str) -> list[str]:
+def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str) -> list[str]:
     """Return the checkout's branch if it is protected, or else the protected refs that were listed at the commit."""
     patterns = _protected_patterns(remote, environment)
 
@@ -409,7 +426,7 @@ def _own_refs(remote: SourceRemote, environment: Environment, commit: str) -> li
     return protected(remote.branch_names) or protected(remote.listed_at(commit))
 
 
-def _candidate_tips(
+def _tip_groups(
     remote: SourceRemote, environment: Environment, commit: str, as_of: str | None
 ) -> Iterator[list[tuple[str, str]]]:
     """Yield groups of refs with their tips. A group is read only if the previous ones do not contain the commit."""
@@ -422,7 +439,7 @@ def _candidate_tips(
     if (revision := environment.source.revision) is not None:
         yield [(revision, tip) for tip in remote.revision_tips(revision, as_of)[:1]]
         return
-    yield read(_own_refs(remote, environment, commit))
+    yield read(_likeliest_refs(remote, environment, commit))
     patterns = _protected_patterns(remote, environment)
     tips = read([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):
@@ -446,7 +463,7 @@ def _fetch_allowed(remote: SourceRemote, environment: Environment, commit: str) 
             environment=environment.name,
         )
     if not environment.allow_unprotected_source:
-        _require_reachable(remote, environment, commit, [])
+        _require_reachable(remote, environment, commit, revisions=[])
 
 
 def _needs_commit(unit: RenderedUnit) -> NylError:
@@ -468,7 +485,7 @@ def _check_unit_pin(environment: Environment, remote: SourceRemote, commit: str,
     _require_reachable(remote, environment, commit, [revision])
 
 
-def _declarations(project: Project, name: str) -> Iterator[str]:
+def _declaration_files(project: Project, name: str) -> Iterator[str]:
     environment = project.environments[name]
     units = project.selected(environment)
     yield from (project.config.file, environment.location.file)
@@ -478,14 +495,15 @@ def _declarations(project: Project, name: str) -> Iterator[str]:
     yield from project.kubernetes.files
 
 
-def _listing(paths: Collection[str]) -> TreeListing:
+def _placeholder_listing(paths: Collection[str]) -> TreeListing:
     names = sorted(path.encode(errors="surrogateescape") for path in paths)
     return TreeListing(b"".join(b"100644 0\t%b\0" % name for name in names))
 
 
-def _input_files(unit: UnitContents, inputs: UnitInputs, changes: Content) -> Iterator[str]:
+def _input_files(unit: UnitContents, inputs: UnitInputs, changed_files: Content) -> Iterator[str]:
     """Yield the committed input files, and the changed files that the globs match, which may be new."""
     for files in unit.inputs.files:
-        if unit.contents[files.source].commit == changes.commit:
+        if unit.contents[files.source].commit == changed_files.commit:
             yield from inputs.paths[files.source]
-            yield from changes.selected_paths(() if files.ignore else files.globs)
+            if not files.ignore:
+                yield from changed_files.selected_paths(files.globs)
