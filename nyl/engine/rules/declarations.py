@@ -95,10 +95,10 @@ def decide_policy(
     """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
     `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
-    in nyl's state. `inherited(a, b)` returns whether b's history contains the Retain of commit a.
+    in nyl's state. `inherited(a, b)` returns whether the Retain policy of commit a is part of commit b's history.
 
-    Retain wins, unless a commit that inherited it has changed it to Teardown. A commit that never had the Retain, as
-    in a rollback or an old branch, cannot cancel it. An unknown policy is superseded in the same way.
+    Retain wins over Teardown, unless a later commit changes that Retain to Teardown. A rollback or an old branch that
+    never had the Retain cannot cancel it. A later Teardown also replaces a policy that could not be rendered (None).
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
     remaining = set[DeletionPolicy | None]()
@@ -114,14 +114,14 @@ def decide_policy(
 
 
 class RecordedKinds(Struct, frozen=True):
-    """Decides how recorded units leave and recover, from their drivers and from the policies that one run has found."""
+    """Looks up the drivers of the units in nyl's state, to decide how each is removed, or retried after a failure."""
 
     driver_of: Callable[[UnitIdentity], Driver | None]
     """Returns None if the driver is not installed."""
     policies: dict[str, DeletionPolicy] = field(default_factory=dict)
     """The policies that a run took from newer declarations, by uid. They still apply after it rereads the state."""
     warnings: list[Diagnostic] = field(default_factory=list)
-    """Why the run retains units whose declared policy is Teardown."""
+    """Callers add the reasons why the run retains units whose declared policy is Teardown."""
     retries: bool = False
     """Whether every unit counts as safe to run again, as in a preview environment."""
 
@@ -156,9 +156,8 @@ class RecordedKinds(Struct, frozen=True):
             return LeavingEffect.RELEASE
         if has_retain:
             return LeavingEffect.RETAIN
-        # `forwardOnly` keeps a unit, such as a migration, from running at a commit older than its receipt's. A rollback
-        # may remove such a unit, and without the receipt, it would later run in any version. If the driver has a field
-        # of that name, the field has the driver's meaning instead.
+        # `forwardOnly` forbids running a unit, such as a migration, at a commit older than its receipt's. Releasing the
+        # unit would delete that receipt, and with it the check. A driver's own `forwardOnly` field has another meaning.
         if is_forward_only(document.spec) and not defines_field(self.driver_of(document.unit), "forwardOnly"):
             return LeavingEffect.RETAIN
         return LeavingEffect.RELEASE
@@ -219,8 +218,8 @@ def policy_of(spec: Data) -> DeletionPolicy:
 def follows_source(document: DesiredUnit) -> bool:
     """Return whether a new declaration can still change a recorded unit's deletion policy.
 
-    It cannot for a tombstone, unless that is only spared (see `spared_since`). Nor can it for a unit without an
-    incarnation (no uid), or once the teardown was requested or started (`is_permitted`).
+    The policy is final for a tombstone that is not spared (see `spared_since`), for a unit without an incarnation, and
+    once the teardown was requested or started (`is_permitted`).
     """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
@@ -231,10 +230,10 @@ def follows_source(document: DesiredUnit) -> bool:
 def spared_since(document: DesiredUnit) -> str | None:
     """Return the last deployed commit that declared a spared unit, or None if the unit is not spared.
 
-    A unit is spared if a source commit, such as a hotfix, lacks it but did not remove it. It stays as a tombstone until
-    a commit declares or removes it.
+    Suppose that a hotfix branches off before `db` was added. It lacks `db`, but did not remove it, so `db` is *spared*.
+    It stays as a tombstone until a commit declares or removes it.
     """
-    # The stored value can be stale: nyl 0.3.0 keeps it when the unit is declared again, and when it is later retained.
+    # nyl 0.3.0 does not clear the stored value when the unit returns, or is later removed with Retain. Ignore it then.
     if not is_tombstone(document) or policy_of(document.resolved_spec) is DeletionPolicy.RETAIN:
         return None
     return document.spared_since
@@ -243,7 +242,10 @@ def spared_since(document: DesiredUnit) -> str | None:
 def _search_back(
     unit: str, graph: Mapping[str, Sequence[str]], declared: Callable[[str], Sequence[Declaration]]
 ) -> tuple[list[str], dict[str, Declaration]]:
-    """Return the commits back to the unit's last selected declarations, children first, and those declarations."""
+    """Go back from the tip until each branch reaches a commit at which the environment selects the unit.
+
+    Return the visited commits, children first, and the declarations at which the search stopped.
+    """
     searched = list[str]()
     found = dict[str, Declaration]()
     to_visit = {next(iter(graph))}
@@ -288,7 +290,7 @@ def _continuation(
     parents: Mapping[str, Sequence[Declaration]],
     found: Mapping[str, Declaration],
 ) -> Declaration | None:
-    """Return the one of a commit's `declarations` that is the unit, although it was deselected or renamed.
+    """Find a renamed or deselected unit among a commit's `declarations`, by comparing them with the parent commits.
 
     `parents` has the documents of the commit's parents, and `found` the unit's declarations that are known so far.
     """
@@ -305,12 +307,13 @@ def _continuation(
 
 
 def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Declaration]) -> bool:
-    """Return whether `new` is a version of `old`, and not of one of the `other_units` that existed next to it."""
+    """Return whether `new` declares the same unit as `old`. `other_units` are the rest of the parents' documents."""
     if new == old:
         return True
     if new.name != old.name:
+        # A rename counts if the environment selects the new name. Otherwise it counts only to keep a Retain policy.
         return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
-    # Another environment can have its own unit of this name. That one is recognized by its labels or its file.
+    # Another environment can have its own unit of this name. `new` is that namesake if their labels or files match.
     namesakes = [other for other in other_units if other.name == new.name]
     if any(other.labels == new.labels for other in namesakes):
         return False
@@ -323,7 +326,7 @@ def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Decl
 def _disappearances(
     tip: str, graph: Mapping[str, Sequence[str]], searched: Iterable[str], found: Mapping[str, Declaration]
 ) -> list[tuple[str, str]]:
-    """Go back from the tip to the nearest declarations. Return each one's commit with its child that lacks the unit."""
+    """Return the pairs (parent, child) nearest to the tip in which the parent has the unit and the child lacks it."""
     reached = {tip}
     edges = list[tuple[str, str]]()
     for commit in searched:

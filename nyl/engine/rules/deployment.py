@@ -23,7 +23,7 @@ Results = Mapping[str, Mapping[str, Any]]
 _FAILURES = (Result.FAILED, Result.UNCERTAIN)
 _WAITS = (Result.AWAITING_APPROVAL, Result.BLOCKED)
 _DEPLOYED = (Result.CURRENT, Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.DRIFTED, Result.HELD)
-"""A drifted unit was deployed before it drifted. HELD counts, or a long hold would leave no version to roll back to."""
+"""The results that count as deployed. Without HELD, a long hold would leave no version to roll back to."""
 
 
 def undeployed_units(
@@ -31,9 +31,9 @@ def undeployed_units(
 ) -> tuple[str, ...] | None:
     """Return the units that have yet to run for the latest promotion, or None if no such list is recorded.
 
-    `sequence` is the number of the promotion that this run applies, or None if it applies none. `outdated` are the
-    units without a receipt for their inputs. `replaces_hotfix` is whether the promoted commit replaces another one,
-    such as a hotfix that was deployed with --source.
+    `sequence` is the number of the promotion that this run applies, if any. `outdated` are the units without a receipt
+    for their inputs. `replaces_hotfix` is whether the run goes back to the promoted commit after another commit was
+    deployed, such as a hotfix with --source.
 
     A new promotion, or the return from a hotfix, starts a new list. Otherwise the list only shrinks, so that a later
     change does not make a deployed promotion incomplete.
@@ -52,7 +52,7 @@ def lagging_units(snapshot: StateSnapshot, record: EnvironmentRecord, results: R
 
     `results` are those of the run that recorded the commit, if they are known.
     """
-    # The documents of a unit that did not start still describe its previous version.
+    # The state cannot show that a waiting unit lags, because its documents still describe the previous version.
     waiting = {unit for unit, entry in results.items() if entry.get("result") in _WAITS}
     return tuple(name for name in record.ownership if name in waiting or _is_lagging(snapshot, record, name))
 
@@ -65,7 +65,7 @@ def _is_lagging(snapshot: StateSnapshot, record: EnvironmentRecord, name: str) -
     has_held_change = desired.hold is not None and desired.hold.pending is not None
     if observed.receipt.execution_key != desired.execution_key or has_held_change:
         return True
-    # A hotfix with --source leaves `undeployed_units` as it is. A listed unit with its commit was deployed anyway.
+    # A hotfix with --source does not update the list, so a listed unit may have run at the recorded commit after all.
     is_listed_as_undeployed = name in (record.undeployed_units or ())
     return is_listed_as_undeployed and desired.source_commit != record.source_commit
 
@@ -93,9 +93,9 @@ def stored_failures(snapshot: StateSnapshot) -> tuple[str, ...]:
 
 
 def is_failed_deployment(units: Iterable[UnitReport], declared: Collection[str], exit: Exit) -> bool:
-    """Return whether a declared unit failed, or has a failed test while the command's `exit` code reports a failure.
+    """Return whether a declared unit has failed. The failed teardown of a removed unit does not count.
 
-    The failed teardown of a removed unit does not count.
+    A failed test counts only if the command also exits with a failure.
     """
     for unit in units:
         if unit.unit not in declared:
@@ -147,7 +147,7 @@ def was_held(entry: Mapping[str, Any]) -> bool:
 
 
 def is_deployed(entry: Mapping[str, Any]) -> bool:
-    """Return whether a unit's entry in a run's summary leaves no work."""
+    """Return whether a unit's entry in a run's summary counts as deployed and has no failed test."""
     return entry.get("result") in _DEPLOYED and not has_failed_test(entry)
 
 
@@ -162,6 +162,6 @@ def has_failure(results: Results) -> bool:
 
 
 def waiting_units(results: Results) -> set[str]:
-    """Return the units that a run left for a later one. After a failure, only those that await approval count."""
+    """Return the units that await approval and, unless something in the run failed, the blocked units."""
     waits = (Result.AWAITING_APPROVAL,) if has_failure(results) else _WAITS
     return {unit for unit, entry in results.items() if entry.get("result") in waits}

@@ -1,6 +1,8 @@
-"""List the late checkpoints that `nyl recover --accept` may adopt, and find the evidence refs that are obsolete.
+"""Find the late results with which `nyl recover --accept` can resolve an uncertain unit.
 
-See docs/operations/recovery.md.
+Suppose that a runner seems dead, so `migrate` becomes uncertain, but that the runner finishes `migrate` after all. nyl
+keeps that run's checkpoints on an *evidence ref*. `evidence_of` lists them, and a person can *adopt* a successful one
+as the unit's receipt. `obsolete_evidence` finds the refs to delete afterwards. See docs/operations/recovery.md.
 """
 
 from collections.abc import Mapping
@@ -51,7 +53,10 @@ class EvidenceCheckpoint(Struct, frozen=True):
 def obsolete_evidence(
     evidence: Mapping[str, RunRef], before: Mapping[str, ObservedUnit], changes: Mapping[str, ObservedUnit | None]
 ) -> frozenset[str]:
-    """Return the evidence refs that are obsolete after `changes`, in which None marks a deleted document."""
+    """Return the runs whose evidence no uncertain unit needs, once `changes` are applied to the documents `before`.
+
+    In `changes`, None marks a deleted document.
+    """
     return frozenset(evidence) - runs_needed(evidence, {**before, **changes})
 
 
@@ -66,7 +71,7 @@ def evidence_of(unit: str, snapshot: StateSnapshot) -> tuple[EvidenceCheckpoint,
 
 
 def adoptable_run(unit: str, key: str | None, snapshot: StateSnapshot) -> str | None:
-    """Return the newest run whose receipt can be adopted, if it would make a unit with this execution key current."""
+    """Return the newest run with an adoptable receipt for `key`, the unit's current execution key, or None."""
     document = snapshot.desired.get(unit)
     if document is None or document.execution_key != key:
         return None

@@ -120,7 +120,7 @@ def rerun_dependencies(spec: Mapping[str, Any]) -> list[UnitAddress]:
 
 
 def without_reruns(resolved_spec: Mapping[str, Any], keys: Collection[str]) -> Mapping[str, Any]:
-    """Return a spec that only waits for the dependencies with these execution keys."""
+    """Return the spec without `rerun: true` on the `dependsOn` entries that have one of these execution keys."""
     entries = list[Any]()
     for entry in resolved_spec.get("dependsOn", ()):
         if _reruns(entry) and entry["executionKey"] in keys:
@@ -141,19 +141,19 @@ def _address(entry: Mapping[str, Any]) -> UnitAddress:
 def with_dependency_runs(
     inputs: InputRecord, spec: Mapping[str, Any], receipt_of: Callable[[UnitAddress], Receipt | None]
 ) -> InputRecord:
-    """Add the run that last executed each dependency with `rerun: true`.
+    """Add to the inputs the ID of the run that last executed each dependency with `rerun: true`.
 
-    A dependency's key does not show a drift repair, --reapply or a recreation. Its run does, but it differs between
-    environments, so it stays out of the consumer's key.
+    After a drift repair, --reapply or a recreation, a dependency has the same key but a new run ID. Run IDs differ
+    between environments, so they stay out of the consumer's key.
     """
     runs = {str(address): run for address in rerun_dependencies(spec) if (run := followed_run(receipt_of(address)))}
     return structs.replace(inputs, dependency_runs=runs) if runs else inputs
 
 
 def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the run that wrote a producer's receipt, or None if that nyl version did not record `dependency_runs`.
+    """Return the ID of the run that wrote a producer's receipt, or None if the receipt is missing or too old.
 
-    Consumers have no record of those executions. Counting them as new would make an upgrade rerun the consumers.
+    Earlier nyl versions recorded no `dependency_runs`. Counting their runs as new would rerun consumers on an upgrade.
     """
     return receipt.run if receipt and receipt.dependency_runs is not None else None
 
@@ -161,10 +161,9 @@ def followed_run(receipt: Receipt | None) -> str | None:
 def with_followed_runs(
     inputs: InputRecord, key: str, receipt: Receipt | None, producers: Mapping[UnitAddress, Receipt]
 ) -> InputRecord:
-    """Add the `outputs_run` of each producer whose resources a unit reads, as through a Terraform remote state.
+    """Add to the inputs a run ID for each producer whose resources the unit reads, as with a Terraform remote state.
 
-    `key` and `receipt` are the reading unit's execution key and last receipt. The unit runs again if a run that is
-    added here is not in that receipt.
+    `key` and `receipt` belong to that unit, the *reader*. It runs again if its receipt lacks one of the added IDs.
     """
     runs = {}
     for address, producer in producers.items():
@@ -176,15 +175,15 @@ def with_followed_runs(
 
 
 def _run_to_record(producer_name: str, producer: Receipt, reader: Receipt | None, reader_key: str) -> str | None:
-    if reader is None or reader.execution_key != reader_key:
+    """Return the run ID to record for a producer. It is `outputs_run`, with two exceptions for older receipts."""
+    if reader is None or reader.execution_key != reader_key:  # The reader runs in any case.
         return outputs_run(producer)
     recorded_run = (reader.dependency_runs or {}).get(producer_name)
     if recorded_run is None:
-        # nyl did not know of this producer when the unit ran. The unit read its resources anyway, so it runs
-        # again only if they have changed since.
+        # The reader last ran before nyl knew of this producer. It runs again only if the producer has changed since.
         return outputs_run(producer) if _missed_change(reader, producer) else None
     if recorded_run == producer.run:
-        # nyl 0.5.0 records the producer's latest run, after which the reader cannot have missed a change.
+        # nyl 0.5.0 records the producer's latest run instead of `outputs_run`. That reader is up to date too.
         return producer.run
     return outputs_run(producer)
 
@@ -196,7 +195,7 @@ def outputs_run(receipt: Receipt) -> str:
 
 def _missed_change(reader: Receipt, producer: Receipt) -> bool:
     """Return whether the producer's outputs may have changed after the reader's last execution started."""
-    # An execution by these versions may have changed no output, and an upgrade must not repeat a result that was right.
+    # These versions did not record whether an output changed. Assume that none did, so that an upgrade reruns nothing.
     if producer.nyl_version in _RELEASES_WITHOUT_FOLLOWED_RUNS:
         return False
     changed_at = producer.outputs_changed_at or producer.finished_at
@@ -206,7 +205,8 @@ def _missed_change(reader: Receipt, producer: Receipt) -> bool:
 def rerun_reason(inputs: InputRecord, receipt: Receipt | None) -> str:
     """Name the dependencies with `rerun: true` that have executed since a receipt, or return ""."""
     recorded = (receipt.dependency_runs or {}) if receipt else {}
-    # A dependency may have been renamed, so a new name alone does not count. One run can execute several of them.
+    # Compare run IDs, not names, so that renaming a dependency reruns nothing. Count the IDs, because one run can
+    # execute several dependencies.
     new_runs = Counter(inputs.dependency_runs.values()) - Counter(recorded.values())
     names = [name for name, run in inputs.dependency_runs.items() if run in new_runs and recorded.get(name) != run]
     return f"{enumerated(names)} ran again" if names else ""
@@ -220,11 +220,11 @@ def as_last_executed(
     observed: ObservedUnit | None,
     derived: Collection[Receipt],
 ) -> Mapping[str, Any]:
-    """Return the spec as an earlier nyl version resolved it, if the receipt has its key. Otherwise, keep the spec.
+    """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
 
-    nyl *derives* `dependsOn` entries with `rerun: true` from the `dependency` blocks of a Terragrunt unit. Earlier
-    versions knew only the entries in the unit's file, so their keys lack the derived ones. Terragrunt read those
-    outputs anyway, so a receipt is still right if these producers have not run since. `derived` has their receipts.
+    nyl turns the `dependency` blocks of a Terragrunt unit into `dependsOn` entries with `rerun: true`. `derived` has
+    these producers' receipts. Earlier versions added no such entries, so their keys differ. The unit read the outputs
+    anyway, so its receipt stays valid until one of the producers runs again. In any other case, the spec is unchanged.
     """
     receipt = observed.receipt if observed else None
     last_deployed = last_success(recorded, observed) if recorded and derived else None
@@ -272,10 +272,10 @@ def changed_inputs(
 ) -> Explanation | None:
     """Compare a unit's spec and inputs with the desired document that produced its receipt.
 
-    Returns None if there is nothing to compare. A failed execution, for example, replaces that document.
+    Returns None if there is nothing to compare, as when a failed execution has replaced that document.
 
-    For a unit that still waits for its producers, pass the unresolved spec, and its `promoted` values by JSON pointer.
-    The producers' values and the fingerprint are then not compared.
+    `spec` is normally resolved. For a unit that still waits for its producers, pass the unresolved spec, and its
+    `promoted` values by JSON pointer. The producers' values and the fingerprint are then not compared.
     """
     if spec is None or inputs is None or recorded is None or receipt is None:
         return None

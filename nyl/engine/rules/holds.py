@@ -58,14 +58,13 @@ class DeclaredKinds(Struct, frozen=True):
 
 
 class HeldDeclaration(Struct, frozen=True):
-    """A held unit's current declaration. `kind` is None if the unit is outside the ownership set.
-
-    `key` is None if a producer has no current receipt or the unit was not evaluated.
-    """
+    """A held unit as the source commit declares it, which may differ from its frozen document."""
 
     source_commit: str
     kind: tuple[str, str] | None
+    """The apiVersion and kind, or None if the unit is outside the ownership set."""
     key: str | None
+    """The execution key, or None if a producer has no current receipt or the unit was not evaluated."""
 
 
 def apply_hold(document: DesiredUnit, hold: Hold) -> DesiredUnit:
@@ -102,9 +101,9 @@ def hold_unrecorded_unit(environment: str, unit: str, hold: Hold, declared: Decl
 
 
 def lift_hold(document: DesiredUnit) -> DesiredUnit:
-    """Lift a hold. A unit with a deletion, even one requested during the hold, continues it.
+    """Return the document without its hold, in the lifecycle state that it had before.
 
-    Any other unit becomes a tombstone or active again, as it was before.
+    If it has a deletion, even one that was requested during the hold, it becomes DELETING instead.
     """
     if document.lifecycle is not LifecycleState.HELD:
         return document

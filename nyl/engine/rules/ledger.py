@@ -3,13 +3,15 @@
 Suppose that a run executes `db`, whose output `app` reads. The new receipt is not on the state's branches yet, but
 `Ledger.observed_of("db")` already returns it. A ledger is used in this order:
 
-1. `find_renames` matches leaving units with new ones. After `Ledger.overlay`, the run works with the new names.
-2. `Ledger.settle` imports the results of dead runs.
+1. `find_renames` matches *leaving* units, which the source no longer has, with new ones. After `Ledger.overlay`, the
+   run works with the new names.
+2. `Ledger.settle` imports the results of dead runs. It is unrelated to a settled environment.
 3. The run adds its own results to `desired` and `results`, and reads units with `desired_of` and `observed_of`.
 4. `written_documents`, `with_renames` and `consumed_refs` supply the transition commit.
 
 An *attempt* is an execution that has started since a unit's last receipt, and so may have changed its resources. The
-desired document records the attempts until a newer receipt makes them *void*.
+desired document records the attempts until a newer receipt makes them *void*. A `uid` identifies an incarnation, also
+across a rename.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Set
@@ -82,7 +84,7 @@ class Ledger(Struct, dict=True):
     results: dict[str, Checkpoint] = {}
     """Each unit's newest result, if this run obtained or imported one."""
     holds: dict[str, Hold] = {}
-    """Holds sent to this run or to the dead runs that it imports."""
+    """The holds that `nyl hold` sent to this run, or to a dead run that it imports, while that run had the lease."""
     takeover: Takeover = field(default_factory=Takeover)
     """The dead runs that this run imports, and their results that are still to be imported."""
     dropped: set[str] = field(default_factory=set)
@@ -98,7 +100,7 @@ class Ledger(Struct, dict=True):
     look_alikes: Mapping[str, LookAlike] = {}
     """Leaving unit -> the unit that it resembles."""
     rolled_back: frozenset[str] = frozenset()
-    """The leaving units that the checkout still declares, because the environment runs an older commit."""
+    """The units that leave only because the environment runs an older commit. The checkout still declares them."""
     stopped: dict[str, LimitExceeded] = {}
     """Unit -> the plan that this run made and was not allowed to apply, and why."""
     dependencies: dict[str, Dependencies] = {}
@@ -108,7 +110,7 @@ class Ledger(Struct, dict=True):
     restored: dict[str, ObservedUnit] = {}
     """The results that this run took from the state's history, and did not obtain itself."""
     replacements: Mapping[str, tuple[str, ...]] = {}
-    """Script -> the newer units that may have replaced it. Set if a rollback's commit still has a removed script."""
+    """A removed script that a rollback brings back -> the newer units that may have replaced it."""
 
     def moved_from(self, unit: str) -> str | None:
         """Return the stored name of a unit that this run renames."""
@@ -276,13 +278,13 @@ class Ledger(Struct, dict=True):
         )
 
     def overlay(self, snapshot: StateSnapshot) -> "Ledger":
-        """Return a ledger with the same results over another snapshot, to which it applies the renames."""
+        """Return a ledger with the same results on top of another snapshot, whose units get their new names."""
         if not self.renames:
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
         new_names = self.renames.values()
         renamed = with_replaced_attempts(renamed, snapshot, new_names)
-        # The record that a rename replaces may be held; its hold applies to the renamed unit.
+        # The state may already have a record under the new name. The rename replaces it, but keeps its hold.
         replaced = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         holds = {document.unit.name: document.hold for document in replaced if document.hold}
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=holds | self.holds)
@@ -298,8 +300,8 @@ def find_renames(
 
     `units` is the ownership set. `dead` contains the unimported runs, with their units under the stored names.
 
-    Usually the state has `db`, and `units` has `store` with `movedFrom: db`. If that commit is later reverted, `db` has
-    no `movedFrom`, but the record of `store` lists `db` as a former name. Both cases are found, in this order.
+    First, match by `movedFrom`: the state has `db`, and `units` has `store` with `movedFrom: db`. Then match the rest
+    by their former names. If that rename is reverted, `db` has no `movedFrom`, but the record of `store` lists `db`.
     """
     desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
@@ -339,9 +341,10 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
 
 def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
-    """Give renamed or moved units the attempts and failures of the records that they replace in `target`.
+    """Return `moved`, in which `units` have their new names, with their attempts and failures from `target`.
 
-    A unit may already have failed under its new name, and that attempt may have had effects.
+    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. `target` has that
+    failed record, which the rename replaces. Its attempt is kept, because it may have had effects.
     """
     desired = dict(moved.desired)
     observed = dict(moved.observed)
@@ -402,7 +405,7 @@ def changed_documents(before: Mapping[str, _T], after: Mapping[str, _T | None]) 
 def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> EnvironmentRecord | None:
     """Return the environment's record with the source commit of the last imported reconcile, or None if unchanged.
 
-    `override` is the record to store with it if --source has replaced the environment's usual commit.
+    Pass `override` if --source has replaced the environment's usual commit. It is stored with the imported commit.
     """
     record = ledger.snapshot.environment_record
     commits = reconciled_commits(ledger.takeover.runs)
@@ -418,7 +421,8 @@ def imported_record(ledger: Ledger, override: SourceOverride | None = None) -> E
 def consumed_refs(ledger: Ledger, run: str) -> Consumption:
     """Return the refs of dead runs that `run` deletes with its transition commit.
 
-    A ref with the result of an uncertain unit is `retired`: it is kept as *evidence*, which `nyl recover` can accept.
+    Of the imported `runs`, the `retired` ones have a result for an uncertain unit. They are kept as *evidence refs*,
+    for `nyl recover --accept`. `evidence` lists the earlier evidence refs that no unit needs any longer.
     """
     snapshot = ledger.snapshot
     after = {unit: ledger.observed_of(unit) for unit in (*snapshot.observed, *ledger.results)}
@@ -445,7 +449,7 @@ def _documents_with_dead_runs(
 def _names_before_dead_runs(
     state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
-    """Map each name on a dead run's ref to the stored name of the same uid. They differ if the run renamed the unit."""
+    """Map each unit's name in a dead run to its name in nyl's state. The two differ if that run renamed the unit."""
     name_by_uid = {doc.unit.uid: name for name, doc in desired.items()}
     return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
 
@@ -456,6 +460,7 @@ def _declared_old_names(
     """Return the leaving units that a unit's `movedFrom` lists."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
     if listed:
+        # Ignore records without an incarnation. If there are only such records, take the last one.
         with_incarnation = [old for old in listed if leaving[old].unit.uid]
         return with_incarnation or [listed[-1]]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
@@ -490,8 +495,7 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, ownership_set:
         return False
     if unit.name not in ownership_set:
         return True
-    # The environment already had this name next to the leaving unit, so it was reused for something else, unless a
-    # `movedFrom` suggests otherwise.
+    # The environment already had this name next to the leaving unit. Only a `movedFrom` then suggests a rename.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 
@@ -514,7 +518,7 @@ def _ambiguity(old: str, new: str, moves: Iterable[tuple[str, str]], environment
 
 
 def _conflict(unit: RenderedUnit, previous: DesiredUnit, *, occupied: bool) -> tuple[str, str] | None:
-    """Return the problem that prevents a rename, and its fix. The new name is `occupied` if it has a result to lose."""
+    """Return the problem that prevents a rename, and its fix. `occupied` is whether the new name has already run."""
     old = previous.unit
     forget = Sentence(
         "remove `spec.movedFrom`, run ",

@@ -49,15 +49,15 @@ class LifecycleChange(Enum):
     KIND_CHANGED = "kind-changed"
     """The name is now declared with another kind; its deletion begins."""
     SUCCESSOR_CHANGED = "successor-changed"
-    """The unit is still being deleted, and has gained or lost a successor; see `with_successor`."""
+    """The unit is still being deleted, but `with_successor` has changed which unit appears to replace it."""
     RETURNED = "returned"
     """The unit is declared again before its teardown started."""
     ADOPTED = "adopted"
     """A tombstone is declared again."""
     DROPPED = "dropped"
-    """The unit has no incarnation, so its file is deleted."""
+    """The unit left without an incarnation (no uid), so its record is deleted."""
     RELEASED = "released"
-    """Another kind replaces a tombstone. Its file is deleted and its resources are kept."""
+    """Another kind replaces a tombstone. Its record is deleted and its resources are kept."""
 
 
 RETURNS = frozenset({LifecycleChange.RETURNED, LifecycleChange.ADOPTED})
@@ -74,7 +74,8 @@ class LifecycleTransition(Struct, frozen=True):
 def decide_lifecycle(document: DesiredUnit, owned: Kind | None, effect: LeavingEffect) -> LifecycleTransition:
     """Return a recorded unit's lifecycle transition.
 
-    `owned` is its declared kind, or None outside the ownership set. `effect` applies if the unit leaves.
+    `owned` is the kind that the source declares for its name, or None if the name is outside the ownership set.
+    `effect` is what happens to its resources if it leaves, such as a teardown.
     """
     is_declared = owned is not None
     is_same_kind = owned == (document.unit.api_version, document.unit.kind)
@@ -120,11 +121,11 @@ def _decide_retained(document: DesiredUnit, *, is_declared: bool, is_same_kind: 
 
 
 def is_tombstone(document: DesiredUnit) -> bool:
-    """Return whether an incarnation is kept outside the ownership set, held or not."""
+    """Return whether a unit is a tombstone, even a held one."""
     if document.lifecycle is LifecycleState.RETAINED:
         return True
     was_retained_before_hold = document.hold is not None and document.hold.before is LifecycleState.RETAINED
-    # A teardown can be requested during the hold.
+    # It stops being a tombstone if a teardown is requested during the hold.
     return was_retained_before_hold and document.deletion is None
 
 
@@ -188,7 +189,7 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     """Return a document as it was before its teardown was requested or started. A hold is kept."""
     deletion = document.deletion
     assert deletion is not None
-    # `nyl teardown --all` is a DECOMMISSION. For declared units, it sets `deletion.hold`, which holds them afterwards.
+    # DECOMMISSION is `nyl teardown --all`. It sets `deletion.hold` (hold after the teardown) for each declared unit.
     is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
     if deletion.reason in _CAUSED_BY_SOURCE:
         # The commit's removal still stands, so the teardown is pending again.
@@ -198,13 +199,13 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
         # `nyl teardown` was run on a declared unit.
         restored = mark_active(document)
     else:
-        # It was run on a tombstone. `mark_active` only serves to clear `hold` and `twin`.
+        # `nyl teardown` was run on a tombstone. `mark_active` clears two fields that `mark_retained` would keep.
         restored = mark_retained(mark_active(document), document.spared_since)
     return apply_hold(restored, document.hold) if document.hold else restored
 
 
 def without_teardown_condition(observed: ObservedUnit) -> ObservedUnit:
-    """Clear the condition that earlier versions recorded for a pending teardown whose claim was refused."""
+    """Clear a teardown's condition. Earlier nyl versions recorded one if a refused claim kept it from starting."""
     is_teardown = observed.condition is not None and observed.condition.work is Work.TEARDOWN
     return replace(observed, condition=None) if is_teardown else observed
 
@@ -217,8 +218,8 @@ def abandon_command(unit: UnitIdentity) -> str:
 def mark_retained(document: DesiredUnit, spared_since: str | None = None) -> DesiredUnit:
     """Turn a document into a tombstone.
 
-    Pass `spared_since` if the source commit, such as a hotfix, lacks the unit but did not remove it. It is the last
-    deployed commit that declared the unit. A later commit that does remove such a unit can still have it torn down.
+    A hotfix from an older commit may lack a unit without having removed it. In that case, pass as `spared_since` the
+    last deployed commit that declared the unit. A later commit that does remove the unit can then still tear it down.
     """
     return replace(document, lifecycle=LifecycleState.RETAINED, deletion=None, spared_since=spared_since)
 

@@ -37,7 +37,7 @@ def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
         checkpoints[unit] = _checkpoint(run.after, unit, read_artifact)
         if observed.receipt and observed.receipt.run == run.record.run and observed.receipt.approval:
             approvals[unit] = observed.receipt.approval
-    # The remote or a later local operation may have lifted a document's hold, so only `lasting_holds` are sent.
+    # These documents may have holds that were lifted since. Remove them, because `lasting_holds` are sent separately.
     desired = {unit: lift_hold(document) for unit, document in desired.items()}
     return RunRef(commit="", record=replace(run.record, approvals=approvals), desired=desired, checkpoints=checkpoints)
 
@@ -66,7 +66,7 @@ def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed
 
 
 def leaves_chosen_commit(runs: Mapping[str, RunRef]) -> bool:
-    """Return whether a reconcile had --source but the last one did not, as when a fix follows a rollback."""
+    """Return whether an earlier reconcile had --source but the last did not, as when a fix follows a rollback."""
     records = (runs[run].record for run in sort_runs(runs))
     had_source = [record.chosen_by is not None for record in records if record.operation == "reconcile"]
     return any(had_source) and not had_source[-1]
@@ -77,8 +77,8 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
 
     The printed steps reconcile these units with that --source again, so that the rollback is kept.
     """
-    # A reconcile imports a result as a receipt only if its own commit has the same inputs. At the rollback's commit,
-    # the results of a later fix would become uncertain.
+    # If a fix followed the rollback, do not advise the rollback's commit. A reconcile imports a result as a receipt
+    # only if its own commit has the same inputs, so the fix's results would become uncertain.
     if leaves_chosen_commit(runs):
         return {}
     chosen: dict[str, list[str]] = {}
@@ -107,7 +107,7 @@ def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
         still_exists = document.unit.uid in uid_after.values()
         if document.unit.uid is None or still_exists:
             continue
-        # Skip a name that another existing unit was renamed to. The importing run repeats that rename.
+        # If `db` was removed and `store` was then renamed to `db`, skip `db`. The importing run repeats that rename.
         is_taken_by_renamed_unit = unit in uid_after and uid_after[unit] in earlier_uids
         if not is_taken_by_renamed_unit:
             yield unit, document
@@ -126,7 +126,8 @@ def _new_results(run: LocalRun) -> Iterator[tuple[str, ObservedUnit]]:
 
 
 def _results(observed: ObservedUnit) -> list[object]:
-    # Other fields of a receipt can change without an execution, such as an output that became sensitive.
+    # Compare only a receipt's run and key. Other fields can change without an execution, as when an output is made
+    # sensitive.
     execution = (observed.receipt.run, observed.receipt.execution_key) if observed.receipt else None
     return [result for result in (execution, observed.condition, observed.teardown, observed.repair) if result]
 
