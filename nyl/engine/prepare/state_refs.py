@@ -1,4 +1,11 @@
-"""Protect state and coordination refs from manual pushes and from publications."""
+"""Keep other writers away from the refs that store nyl's state.
+
+An environment has *state refs*, such as `refs/heads/nyl/dev/desired`, and temporary *coordination refs* for its lease
+and its runs, such as `refs/nyl/dev/lease`. Two things could overwrite them:
+
+* A person's `git push`. The pre-push hook calls `mirror_push_error` and `state_push_error`.
+* A *publication*, which pushes a DeploymentTarget's Kubernetes manifests to a branch. `StateBranches` checks it.
+"""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -14,11 +21,12 @@ from nyl.project.resources import PREVIEW_REFS, Environment, RepositoryLocation,
 from nyl.state.model.paths import StateRefs
 
 ALLOW_STATE_PUSH_VARIABLE = "NYL_ALLOW_STATE_PUSH"
-"""Setting this environment variable to 1 allows a manual push."""
+"""If this environment variable is 1, the pre-push hook skips both of its checks in this module."""
 
 _DEFAULT_STATE = re.compile(r"refs/heads/nyl/([^/]+)/(desired|observed)")
 _DEFAULT_COORDINATION = "refs/nyl/"
 _MIRROR_PUSH_PREFIXES = ("refs/remotes/", "refs/nyl-")
+"""Remote-tracking refs, and nyl's other namespaces, such as `refs/nyl-seen/`. An ordinary push includes neither."""
 
 
 def state_push_error(pushed: PushedRef, environments: Iterable[StateRefs]) -> NylError | None:
@@ -59,8 +67,9 @@ def mirror_push_error(refs: Sequence[PushedRef]) -> NylError | None:
 
 
 def may_store_state_at(environment: StateRefs, url: str) -> bool:
-    """Return whether the environment stores its state at `url` or in the project's repository."""
+    """Return whether a push to `url` can reach an environment's state. If not, its refs need no protection."""
     state_repository = environment.location.repository
+    # A state in the project's repository is protected in a push to any URL.
     if state_repository is None:
         return True
     return comparable_url(url) in spellings(state_repository, own_url=None)
@@ -82,10 +91,11 @@ def describe_state_ref(ref: str, environments: Iterable[StateRefs]) -> str | Non
 
 
 class StateBranches(Struct, frozen=True):
-    """The environments' state branches. `own_url` locates the project's repository."""
+    """The refs of a project's environments, which a publication must not use."""
 
     environments: tuple[StateRefs, ...]
     own_url: str
+    """The URL of the project's repository, or its Git directory if it has no remote."""
 
     @classmethod
     def of(cls, environments: Iterable[Environment], repository: Repository) -> "StateBranches":
@@ -93,7 +103,11 @@ class StateBranches(Struct, frozen=True):
         return cls(tuple(StateRefs(env.name, env.state) for env in environments), own_place(repository))
 
     def refusal(self, repository: RepositoryLocation | None, branch: str) -> NylError | None:
-        """Return NYL-URL-REFUSED if a publication branch is, or conflicts with, a state branch."""
+        """Return NYL-URL-REFUSED if a publication branch is, or conflicts with, a state branch.
+
+        `repository` contains the publication branch, and is None for the project's repository.
+        """
+        # `spellings` returns a repository's normalized fetch and push URLs. Repositories that share one are the same.
         publication_urls = spellings(repository, self.own_url)
         in_same_repository: list[StateRefs] = []
         for state_refs in self.environments:

@@ -1,6 +1,14 @@
-"""Open the state stores of environments, and identify the project and runner that write to them.
+"""Find environments by name, open their states, and identify the project and the runner that write to them.
 
-A state records the project that owns it, so that changes from other projects can be rejected.
+For example, `nyl status -e dev` finds the Environment with `selected_environments`, and reads its state through
+`States`. A name that the project does not declare may be a preview, whose declaration is stored in its own state.
+
+The module has four parts, in this order:
+
+1. `States` opens and reads states. It also finds previews, and states whose Environment is no longer declared.
+2. `WorkspaceOwner` rejects a state that another project owns.
+3. Functions on an open state, such as the warnings about it, and those that name the runner.
+4. Functions that look up environments, from `state_of` on.
 """
 
 import os
@@ -56,9 +64,11 @@ _CI_MARKERS = (
 _CI_URLS = ("CI_JOB_URL", "BUILD_URL", "CIRCLE_BUILD_URL", "BUILDKITE_BUILD_URL", "CODEBUILD_BUILD_URL")
 
 _ANY_DEFAULT = StateLocation.usual("*")
+"""The default location with a wildcard for the environment, as in `refs/heads/nyl/*/desired`."""
 _COORDINATION_REFS = f"{_ANY_DEFAULT.coordination_prefix}/*"
+"""The leases and run refs of all environments that use the default prefix."""
 _DEFAULT_REFS = RefPatterns(tips=(_ANY_DEFAULT.desired_ref, _ANY_DEFAULT.observed_ref), complete=(_COORDINATION_REFS,))
-"""The refs of every state at a default location, whether or not its environment is declared."""
+"""The refs of every state at a default location, declared or not. `tips` may be fetched without their history."""
 _PREVIEWS = RefPatterns(tips=(f"{PREVIEW_REFS}*",), complete=(_COORDINATION_REFS,))
 _GONE_OR_FOREIGN = (Code.STATE_MISSING, Code.STATE_MOVED, Code.STATE_FOREIGN)
 
@@ -66,13 +76,25 @@ ReadState = tuple[StateStore, StateSnapshot]
 
 
 class States(Struct, dict=True):
-    """The states of a workspace's environments, each opened once."""
+    """Opens and reads the states of a workspace's environments.
+
+    With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
+    `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state:
+
+        store                     The remote state, or the local copy with --local. Opened once per environment.
+        unchecked, unchecked_at   Like `store`, but opened on each call, and without its check for unpublished work.
+        online, store_at          Always the remote state.
+        local                     Always the local copy.
+
+    To save round trips, each fetch also includes the states of the environments in the *batch*, which starts empty.
+    """
 
     workspace: Workspace
     _stores: dict[str, StateStore] = {}
     _batched_names: frozenset[str] = frozenset()
     _batches_all: bool = False
     _stores_for_patterns: dict[str, StateStore] = {}
+    """Stores that are opened only to list a batched environment's refs, without the check in `store`."""
 
     def batch(self, names: Iterable[str]) -> None:
         """Include these environments in every later fetch from their repository."""
@@ -115,7 +137,11 @@ class States(Struct, dict=True):
         return _without_declared(self.default_locations(), declared)
 
     def undeclared_states(self) -> dict[str, StateLocation]:
-        """Like `undeclared_locations`, but only this project's live states. Offline, list those already fetched."""
+        """Like `undeclared_locations`, but omit states that were deleted or moved, or belong to another project.
+
+        With --local, only states that the clone has already fetched are listed. The same applies if the remote cannot
+        be read, and their project is then not checked.
+        """
         self.batch_all()
         try:
             locations = self._undeclared_in_clone() if self.workspace.is_local else self.undeclared_locations()
@@ -124,7 +150,7 @@ class States(Struct, dict=True):
         return {name: location for name, location in locations.items() if self._may_be_own(name, location)}
 
     def _may_be_own(self, name: str, location: StateLocation) -> bool:
-        """Return False for a state that was deleted or moved, or belongs to another project. It may be unreadable."""
+        """Return whether a state is still at `location` and is this project's. Assume so if it cannot be read."""
         try:
             self.snapshot_at(name, location)
         except NylError as error:
@@ -139,6 +165,7 @@ class States(Struct, dict=True):
         return snapshot
 
     def _undeclared_in_clone(self) -> dict[str, StateLocation]:
+        """List the undeclared states in the clone's own refs, except those that were deleted or moved."""
         repository = self.workspace.repository
         declared = self.workspace.worktree.declared
         remote = remote_name(repository)
@@ -158,6 +185,7 @@ class States(Struct, dict=True):
         listing = self._fetcher.cached(remote, [pattern])
         if listing is None:
             if self._batches_all and isinstance(remote, Remote):
+                # Unlike a listing, this fetch includes the batch, so later reads can reuse it.
                 listing = self._fetcher.fetch(remote, _ANY_DEFAULT, RefPatterns(tips=(pattern,)))
             else:
                 listing = remote.list(pattern)
@@ -179,7 +207,7 @@ class States(Struct, dict=True):
         return found
 
     def preview_refs(self) -> Mapping[str, str]:
-        """List the previews' refs and all default coordination refs, with at most one fetch."""
+        """Return the commit of each preview's ref, and of the leases and run refs, with at most one fetch."""
         remote = own_remote(self.workspace)
         patterns = (*_PREVIEWS.tips, *_PREVIEWS.complete)
         listing = self._fetcher.cached(remote, patterns)
@@ -255,6 +283,7 @@ class States(Struct, dict=True):
         url = _push_url(location)
         if url is None:
             return self._open(environment, location, own_remote(workspace))
+        # A state in another repository is fetched into a separate local repository, its mirror.
         return self._open(environment, location, mirror(workspace.repository, workspace.cache_folder, url))
 
     def local(self, environment: Environment) -> StateStore:
@@ -286,12 +315,14 @@ class States(Struct, dict=True):
         workspace = self.workspace
         url = _push_url(location)
         if url is not None:
+            # This mirror is outside the cache, because unpublished work must survive clearing the cache.
             original: RefStore = persistent_mirror(workspace.repository, workspace.cache_folder, url)
         else:
             original = own_remote(workspace)
         online = self._open(name, location, original)
         if not isinstance(original, Remote):
             return online
+        # Until the copy has unpublished work, it shows the remote's last known commits, which `online` reads offline.
         read_known_tips = online.access.seen.newest_known_tips
         copy = LocalCopy(original.repository, original.description, followed=online.refs.state, seen=read_known_tips)
         return self._open(name, location, copy, is_local=True)
@@ -320,7 +351,11 @@ class States(Struct, dict=True):
 
 
 class WorkspaceOwner:
-    """The workspace's project as the `StateOwner` of the state at a location."""
+    """Records the workspace's project in the state at a location, and rejects the state if another project owns it.
+
+    A store calls these methods through the protocol `StateOwner`. `ProjectOwnership` compares the two projects, and
+    accepts one that was only moved or renamed.
+    """
 
     def __init__(self, workspace: Workspace, location: StateLocation) -> None:
         self._workspace = workspace
@@ -334,7 +369,8 @@ class WorkspaceOwner:
         return {name: value for name, value in fields.items() if value}
 
     def is_recorded(self, record: StateRecord) -> bool:
-        """Return whether state.yaml has the project's current path and URL. Only `preview up` updates a preview's."""
+        """Return False if the `project` field of state.yaml needs the project's current path or URL."""
+        # Only `nyl preview up` updates that field in a preview's state.
         is_preview = self._location.is_disposable
         return is_preview or _recorded_project(record) == project_identity(self._workspace)
 
@@ -364,6 +400,7 @@ class WorkspaceOwner:
             )
 
     def _source_commits(self, snapshot: StateSnapshot) -> tuple[str, ...]:
+        """Return the distinct source commits that a state records, starting with the environment's own."""
         record = snapshot.record
         commits: list[str | None] = []
         if record.preview:
@@ -374,10 +411,15 @@ class WorkspaceOwner:
         runs = (run.record for run in snapshot.runs.values())
         commits += (run.source_commit for run in runs if not is_foreign(run, self._location, record))
         commits.append((record.project or {}).get("commit"))
+        # A command that has no source commit records an ID of only zeros.
         return tuple(dict.fromkeys(commit for commit in commits if commit and commit.strip("0")))
 
     def _inferred_path(self, snapshot: StateSnapshot, commits: tuple[str, ...]) -> str:
-        """Infer the owner of a state without a `project` field from the best match in its source commit."""
+        """Infer the project's directory for a state without a `project` field.
+
+        The first of `commits` that has a project decides. Of several projects, the one that best matches the state
+        wins, and the workspace's project wins a tie.
+        """
         own_path = self._workspace.project_folder
         ownership = self._ownership
         for commit in commits:
@@ -412,7 +454,7 @@ class WorkspaceOwner:
 
 
 def offline_warnings(store: StateStore, snapshot: StateSnapshot) -> Iterator[Diagnostic]:
-    """Warn that a local copy of the state lacks later deployments, which `check_source` therefore cannot protect."""
+    """Warn that a local copy may lack later deployments, so nyl cannot stop a run that would undo them."""
     record = snapshot.environment_record
     if not store.access.is_local or record is None:
         return
@@ -462,7 +504,7 @@ def abandoned_warning(snapshot: StateSnapshot) -> Diagnostic | None:
 
 
 def ledger_of(store: StateStore, snapshot: StateSnapshot) -> Ledger:
-    """Return an empty ledger on top of a snapshot."""
+    """Return an empty ledger, in which a command collects its results on top of the state that it read."""
     return Ledger(snapshot, stored_artifact(store))
 
 
@@ -517,7 +559,10 @@ def declared_environment(workspace: Workspace, name: str) -> Environment:
 
 @contextmanager
 def for_deletion(name: str, action: str) -> Iterator[None]:
-    """Replace the fix for an unknown environment, so that a destructive command never suggests another one."""
+    """Wrap a destructive command's lookup of an environment, so that its error never suggests another environment.
+
+    The fix for NYL-ENVIRONMENT-UNKNOWN then advises restoring the declaration, and `action` as the next step.
+    """
     try:
         yield
     except NylError as error:
@@ -528,14 +573,14 @@ def for_deletion(name: str, action: str) -> Iterator[None]:
 
 
 def selected_environments(workspace: Workspace, selection: Selection) -> tuple[Environment, ...]:
-    """Like `select_environments`, but look for a preview if a name is not declared."""
+    """Return the selected environments. A name that is not declared is looked up among the remote's previews."""
     if unknown := [name for name in selection.names if name not in workspace.worktree.environments]:
         _open_previews(workspace, unknown)
     return select_environments(workspace.worktree.environments, workspace.worktree.groups, selection)
 
 
 def preview_environment(name: str, record: PreviewRecord) -> Environment:
-    """Return the environment that a record describes."""
+    """Build a preview's Environment from the declaration that its state stores."""
     environment = build_preview(name, record.labels, record.spec, Location("state.yaml"), record.source_commit)
     return replace(environment, template=record.template)
 
@@ -553,7 +598,7 @@ def _existing_previews(workspace: Workspace, names: Iterable[str]) -> Iterator[t
         try:
             state = States(workspace).preview(name)
         except NylError as error:
-            # Without a template, the name is most likely a typo, which is the more useful error.
+            # In a project without preview templates, the name is most likely a typo, which is the more useful error.
             if not workspace.worktree.has_templates and error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 return
             raise

@@ -1,7 +1,14 @@
 """Reject changes to a published tree that belongs to a unit or to another project.
 
-A unit incarnation protects its tree until it is removed, and is assumed to exist if its state cannot be read. See
-docs/kubernetes/publishing.md.
+A *tree* is the directory of Kubernetes manifests that nyl renders for a DeploymentTarget, such as `prod/` on the branch
+`deploy`. Its *index*, `_nyl/index.json`, records the project that wrote it. If a unit publishes the tree, the index
+also records that unit as its *owner*: the unit's environment, its uid, and the location of its state.
+
+* `check_unowned` stops `nyl publish-tree` from changing a unit's tree. `find_owner` looks for that unit in the states.
+* `check_published_project` stops a project from changing another project's tree on a branch.
+* `check_output_project` does the same for the output directory of `nyl render-tree`.
+
+See docs/kubernetes/publishing.md.
 """
 
 import posixpath
@@ -67,10 +74,11 @@ def check_unowned(workspace: Workspace, published: PublishedFolder) -> None:
 
 
 def find_owner(workspace: Workspace, index: Index) -> Incarnation:
-    """Look up a tree's owner in the current states of the project's environments, including unrecorded runs.
+    """Look for a tree's owner in the states and run refs of the project's environments.
 
-    An environment without state has no incarnations. If the state was never at the location in the index, the owner
-    belongs to another project and is assumed to exist.
+    The result has the unit's current name and environment if it is found. The owner is also assumed to exist if a state
+    cannot be read, its Environment is no longer declared, or it may belong to another project. `obstacle` then has that
+    reason, and `way_out` the fix.
     """
     owner = index.owner
     if owner is None:
@@ -86,6 +94,7 @@ def find_owner(workspace: Workspace, index: Index) -> Incarnation:
                 return Incarnation(exists=True, unit=unit, environment=name)
             snapshots[name] = snapshot
 
+        # No state has the unit. That proves its removal only if one of these states is the one that it was in.
         current_name = _current_name(owner.environment, snapshots)
         if current_name is None:
             obstacle = f"Environment {owner.environment} was not found in the working tree"
@@ -108,7 +117,7 @@ def incarnation_in(snapshot: StateSnapshot, uid: str) -> str | None:
 
 
 def is_state_location(place: OwnerPlace, workspace: Workspace, location: StateLocation) -> bool:
-    """Return whether `place` is the state's location, comparing normalized URLs."""
+    """Return whether the state location in an index, `place`, equals `location`. URLs are normalized first."""
     urls = spellings(location.repository, own_place(workspace.repository))
     ref_and_path = (location.desired_ref, location.path)
     return comparable_url(place.repository) in urls and (place.ref, place.path) == ref_and_path
@@ -128,10 +137,11 @@ def was_state_location(place: OwnerPlace, events: Iterable[Data]) -> bool:
 def check_published_project(
     workspace: Workspace, target: DeploymentTarget, published: PublishedFolder, *, offline: bool = False
 ) -> None:
-    """Raise NYL-TREE-FOREIGN if another project published the tree."""
+    """Raise NYL-TREE-FOREIGN if another project published the tree. With `offline`, no source commit is fetched."""
     index = published.index
     if index is None:
         return
+    # A `repository` of None is the project's repository.
     in_project_repository = index.publication.repository is None and target.publication.repository is None
     publisher = _recorded_project(workspace, index, in_project_repository=in_project_repository)
     conflict = ProjectOwnership(workspace, offline=offline).conflict(publisher)
@@ -143,6 +153,7 @@ def check_output_project(
     workspace: Workspace, target: DeploymentTarget, folder: Path, index: Index, *, offline: bool
 ) -> None:
     """Raise NYL-TREE-FOREIGN if another project rendered the tree in an output directory."""
+    # A committed output directory is in the project's repository, so only the projects' directories can differ.
     is_committed = _is_in_head(workspace, folder.resolve() / INDEX_PATH)
     renderer = _recorded_project(workspace, index, in_project_repository=is_committed)
     conflict = ProjectOwnership(workspace, offline=offline).conflict(renderer)
@@ -159,6 +170,7 @@ def _is_in_head(workspace: Workspace, file: Path) -> bool:
 
 
 def _read_state(workspace: Workspace, declared: Environment) -> StateSnapshot | None:
+    """Return None for an environment that has no state."""
     try:
         return States(workspace).store(declared).read()
     except NylError as error:
@@ -168,6 +180,7 @@ def _read_state(workspace: Workspace, declared: Environment) -> StateSnapshot | 
 
 
 def _current_name(recorded_name: str, snapshots: Mapping[str, StateSnapshot | None]) -> str | None:
+    """Return the name that an environment has after any renames, or None if it is not among `snapshots`."""
     if recorded_name in snapshots:
         return recorded_name
     for name, snapshot in snapshots.items():
@@ -183,7 +196,7 @@ def _had_name(snapshot: StateSnapshot, name: str) -> bool:
 def _why_foreign(
     workspace: Workspace, index: Index, declared: Environment, snapshot: StateSnapshot | None
 ) -> str | None:
-    """Return why the owner may be in another project's state, or None if this is its state."""
+    """Return why the owner may be in another project's state, or None if its state is that of `declared`."""
     owner_state = index.owner.place if index.owner else None
     if owner_state is None:
         # The index was written by an older nyl or from a repository without a URL.
@@ -201,7 +214,9 @@ def _why_foreign(
 
 
 def _recorded_project(workspace: Workspace, index: Index, *, in_project_repository: bool) -> RecordedOwner:
-    # An index without a `project` field still lists the project's nyl.toml among its inputs.
+    """Describe the project that wrote an index, so that it can be compared with the workspace's project."""
+    # An index without a `project` field still lists the project's nyl.toml among its inputs. If it lists several, the
+    # first directory in sort order is used. Keys that start with `RESERVED` are not paths.
     input_files = (key for key in index.inputs if not key.startswith(RESERVED))
     directories = (posixpath.dirname(path) for path in input_files if posixpath.basename(path) == FILE_NAME)
     return RecordedOwner(
@@ -213,15 +228,17 @@ def _recorded_project(workspace: Workspace, index: Index, *, in_project_reposito
 
 
 def _was_owner_cleared(published: PublishedFolder, index: Index) -> bool:
-    """Return whether the last change to the index manually set `owner` to null, which releases a unit's tree."""
+    """Return whether a person set `owner` to null in the index's last change, so that any project may take the tree."""
     if index.owner is not None or published.commit is None:
         return False
     index_file = posixpath.join(published.place.prefix, INDEX_PATH)
     refs = published.place.refs
+    # For a branch from an earlier fetch, `EmbeddedRemote` reads the history without contacting the remote.
     history_source: RefStore = EmbeddedRemote(refs.repository) if published.is_cached else refs
     commit = last_change(history_source, published.commit, index_file)
     if commit is None:
         return False
+    # nyl adds this trailer to the commits that it publishes.
     nyl_trailer = refs.repository.checked("log", "-1", "--format=%(trailers:key=Nyl-Version)", commit).strip()
     if nyl_trailer:
         return False

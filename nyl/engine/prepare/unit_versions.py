@@ -1,4 +1,15 @@
-"""Read a unit's spec and files at any commit, without running a program or contacting the units' other sources."""
+"""Read a unit's spec and input files at any commit, so that callers can compare the unit between commits.
+
+Suppose that a run is about to deploy an older commit than the deployed one. `version("db", commit)` returns a
+`UnitVersion` for each commit: the spec of `db`, and the blob ID of each of its input files. If the two are equal, the
+commits declare `db` alike. A `UnitVersion` is unrelated to an environment's version, which is promoted.
+
+Reading a version runs no program, and fetches no files that the unit takes from another revision or repository. It can
+therefore miss inputs. `has_undeclared_inputs` detects units that may read any file, for which callers use
+`whole_tree`.
+
+`commits_with_spec` has a separate purpose: it finds substitutes for a recorded commit that no longer exists.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -25,14 +36,16 @@ from nyl.state.model.documents import DesiredUnit
 from nyl.state.model.snapshot import former_names
 
 SEARCH_DEPTH = 100
-"""The commits of one history that are compared with a unit whose recorded commit no longer exists."""
+"""How many commits of one history are searched for a substitute for a lost commit."""
 
 _FileKey = tuple[str, str]
+"""The JSON pointer of the spec field that includes a file, or `MAIN` if there is none, and the file's name."""
 _FileContent = tuple[str, bool]
+"""A file's blob ID, and whether the file is executable."""
 
 
 class UnitVersions:
-    """One environment's enabled units, in commits whose project may be invalid.
+    """Reads one environment's enabled units at any commit. A unit that fails to render counts as absent.
 
     `other_names` are the environment's names in the commits before a rename.
     """
@@ -41,6 +54,7 @@ class UnitVersions:
         self._workspace = workspace
         self._environment = environment
         self._environment_names = (environment, *sorted(other_names))
+        # These methods cache their results for the life of this instance. They are documented where they are defined.
         self.units_at = cache(self._units_at)
         self._units_with_derived = cache(self._derive_dependencies)
         self.version = cache(self._version)
@@ -59,17 +73,19 @@ class UnitVersions:
         return found
 
     def has_undeclared_inputs(self, name: str, commit: str) -> bool:
-        """Return whether a unit's execution key can depend on any file, through a fingerprint or a rendered chart."""
+        """Return whether a unit's execution key can depend on files that its version does not list."""
         unit = self.units_at(commit)[name]
         driver = self._workspace.driver_of(unit)
+        # A fingerprint is a command whose output is added to the execution key.
         if inputs_of(unit, driver).fingerprint:
             return True
+        # With this hook a driver computes further inputs, as KubernetesPublication does by rendering its charts.
         return hasattr(driver, "complete")
 
     def commits_with_spec(self, document: DesiredUnit) -> Iterator[str]:
-        """Yield commits that the environment may run from and that declare a unit with its recorded spec.
+        """Yield the commits that declare a unit with the spec that the state records in `document`.
 
-        Each ref is searched backwards from the unit's newest declaration, so that a removed unit is found too.
+        Only the refs that the environment may run from are searched, and they may be fetched for that.
         """
         workspace = self._workspace
         environment = workspace.worktree.environments.get(self._environment)
@@ -77,8 +93,9 @@ class UnitVersions:
             return
         history = DeclarationHistory(workspace, environment)
         refs = SourceRemote(workspace).refs
-        # A state branch has no project.
+        # The refs can include a state branch, which has no project.
         for tip in filter(workspace.has_project_at, allowed_tips(workspace, environment)):
+            # The search starts at the last commits that declare the unit, so that a removed unit is found too.
             lineage = history.lineage(document.unit, tip)
             newest_declarations = list(lineage.newest) if lineage else []
             for start in newest_declarations or [tip]:
@@ -89,6 +106,7 @@ class UnitVersions:
     def _has_recorded_spec(self, document: DesiredUnit, commit: str) -> bool:
         units = self.units_at(commit)
         recorded = document.unit
+        # `keyed_spec` returns the fields that count in the execution key, without the commits that sources pin.
         source_fields = document.inputs.sources
         for name in (recorded.name, *former_names(document)):
             unit = units.get(name)
@@ -98,6 +116,7 @@ class UnitVersions:
         return False
 
     def _units_at(self, commit: str) -> Mapping[str, RenderedUnit]:
+        """Return the environment's units by name. There are none if the commit does not declare the environment."""
         project = self._workspace.partial_project_at(commit)
         ignored_errors = Problems()
         environment = self._environment_in(project)
@@ -108,7 +127,7 @@ class UnitVersions:
         return expanded.units
 
     def _derive_dependencies(self, commit: str) -> Mapping[str, RenderedUnit]:
-        """Return the units with the dependencies that their drivers derive."""
+        """Like `units_at`, but add the dependencies in the units' files, such as Terragrunt's `dependency` blocks."""
         units = self.units_at(commit)
         workspace = self._workspace
         if not analyzes_sources(units.values(), workspace.driver_of):
@@ -132,26 +151,31 @@ class UnitVersions:
         return None
 
     def _version(self, name: str, commit: str) -> UnitVersion:
-        """Return a unit's version. A source field with its own revision counts as spec, including its pin."""
+        """Return a unit's spec and files. Both are empty if the commit does not have the unit."""
         unit = self.units_at(commit).get(name)
         if unit is None:
             return UnitVersion()
+        # A field such as `source: {path: db, revision: v2, commit: ...}` takes its files from another commit. Those are
+        # not read, so `sources=()` keeps the field's `commit` in the spec.
         spec = keyed_spec(self._workspace.driver_of(unit), unit.spec, sources=())
-        with suppress(NylError):  # a glob without matches
+        # If the files cannot be selected, for example because a glob has no matches, the version has only the spec.
+        with suppress(NylError):
             return UnitVersion(spec, self._input_files(unit, commit))
         return UnitVersion(spec)
 
     def _whole_tree(self, commit: str) -> UnitVersion:
-        """Return the version of a unit that reads every file."""
+        """Return a version that has every file of the commit, and no spec."""
         entries = self._workspace.listing(commit).items()
         return UnitVersion(files={(MAIN, path): (entry.oid, entry.is_executable) for path, entry in entries})
 
     def _input_files(self, unit: RenderedUnit, commit: str) -> dict[_FileKey, _FileContent]:
+        """Return the files of this commit that are part of a unit's execution key."""
         workspace = self._workspace
         driver = workspace.driver_of(unit)
         inputs = inputs_of(unit, driver)
         content = workspace.content(commit)
         tree = content.source_tree(workspace.objects, workspace.cache)
+        # `MAIN` stands for the project's directory in this commit, which a field without a revision reads too.
         fields_without_revision = (source.pointer for source in inputs.sources if source.revision is None)
         contents = dict.fromkeys((MAIN, *fields_without_revision), content)
         inputs_in_commit = replace(inputs, files=tuple(globs for globs in inputs.files if globs.source in contents))
@@ -165,6 +189,7 @@ class UnitVersions:
         return files
 
     def _direct_producers(self, unit: RenderedUnit) -> Iterator[str]:
+        """Return a unit's producers in this environment. If any reference is invalid, only `dependsOn` counts."""
         addresses = list(unit.depends_on)
         with suppress(NylError):
             references = find_references(unit, self._workspace.driver_of(unit).reference_fields)

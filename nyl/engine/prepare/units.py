@@ -1,7 +1,15 @@
-"""Check an environment's references, cycles, admission, policies and claims before reading any state.
+"""Check an environment's rendered units before reading any state, and query their drivers outside executions.
 
-Drivers take part through hooks that run outside executions. Expansion extends a spec before its references are parsed.
-Completion extends a resolved spec and is cached. An unexpected exception in a hook becomes NYL-DRIVER-INVALID.
+A unit passes through these steps, shown here for a KubernetesPublication:
+
+1. *Expansion*: `expand_units` lets the driver add project configuration to the spec, such as the `fromUnit` references
+   in the unit's DeploymentTarget.
+2. `check_units` checks the unit's settings, references, claims and cycles, and returns a `CheckedUnit`.
+3. *Completion*: once the references have values, `completions` lets the driver add the inputs that it has to compute,
+   here by rendering the Releases. That can be slow, so `cached_completions` only reads the driver's cache.
+
+Both hooks are optional. The other public functions answer single questions about a unit, such as its inputs, mostly by
+querying its driver. `call_driver_hook` turns an unexpected exception in a hook into NYL-DRIVER-INVALID.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -84,7 +92,10 @@ class CheckedUnit(Struct, frozen=True):
 
     @property
     def required(self) -> frozenset[UnitAddress]:
-        """The producers without which the unit cannot run: all but the inferred ones."""
+        """The producers without which the unit cannot run.
+
+        This omits the *inferred* ones, whose resources the unit merely reads, as with `terraform_remote_state`.
+        """
         producers = self.foreign.union(map(UnitAddress, self.needs))
         return producers.difference(self.rendered.inferred)
 
@@ -126,18 +137,22 @@ class CheckedUnit(Struct, frozen=True):
 
 
 class ReferenceScope(Struct, frozen=True):
-    """Possible reference targets other than the environment's rendered units."""
+    """Everything that a reference can refer to, apart from the environment's rendered units."""
 
     others: Renderings
     environments: Iterable[str] = ()
+    """The names of the declared environments, for suggestions in errors."""
     broken: Iterable[str] = ()
     """This environment's units that failed to render."""
     unreadable: Callable[[str], Sequence["Unreadable"]] = lambda _: ()
-    """The unreadable documents with a given name."""
+    """Returns the documents with a given name that nyl could not read."""
     paths: Mapping[str, PromotionPath] = {}
+    """The project's PromotionPaths by name, for `fromPromotion` references."""
 
 
 class _Producers(Struct, frozen=True):
+    """The possible producers for the units of one environment: its `own` units, and those of the others."""
+
     own: KnownUnits
     scope: ReferenceScope
 
@@ -148,10 +163,12 @@ class _Producers(Struct, frozen=True):
 
 
 CompletionOf = Callable[[CheckedUnit, Mapping[str, Any]], Completion | None]
-"""Completes a resolved spec, or returns None if the result would have to be computed. Raises NylError."""
+"""Completes a resolved spec. Only `cached_completions` returns None, on a cache miss. Raises NylError."""
 
 
 class _Completions(Struct):
+    """A `CompletionOf` that calls `hook`, and keeps each result in memory by unit name and spec digest."""
+
     environment: str
     source: SourceProject | None
     hook: Callable[[Completes, ResolvedUnit, SourceProject], Completion | None]
@@ -182,7 +199,10 @@ def check_units(
     problems: Problems,
     expansions: Mapping[str, Expansion] = MappingProxyType({}),
 ) -> dict[str, CheckedUnit]:
-    """Check an environment's enabled units and their references, adding every error to `problems`."""
+    """Check an environment's enabled units and their references, adding every error to `problems`.
+
+    `nameable` has whatever else the references may refer to. Units with errors are returned too.
+    """
     producers = _Producers(own={**dict.fromkeys(nameable.broken), **units}, scope=nameable)
 
     def report(problem: NylError) -> None:
@@ -202,6 +222,7 @@ def check_units(
     for problem in (*_check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
     needs = {name: unit.needs for name, unit in checked.items()}
+    # The fix for a cycle through one of these units also mentions Terragrunt's `dependency` blocks.
     with_terragrunt_dependencies = {name for name, unit in units.items() if unit.derived}
     collect_cycles(needs, "Units", problems, with_blocks=with_terragrunt_dependencies)
     return checked
@@ -234,28 +255,28 @@ def source_analysis(unit: RenderedUnit, driver: Driver) -> "SourceAnalysis | Non
 
 
 def analyzes_sources(units: Iterable[RenderedUnit], driver_of: Callable[[RenderedUnit], Driver]) -> bool:
-    """Return whether the driver of any unit analyzes its source. Other projects do not import the code for that."""
+    """Return whether any driver finds dependencies in its unit's files. If not, callers skip importing that code."""
     return any(hasattr(driver_of(unit), "source_analysis") for unit in units)
 
 
 def requires_directories(rendering: Rendering, driver_of: Callable[[RenderedUnit], Driver]) -> bool:
-    """Return whether the files of any unit can name directories that it depends on."""
+    """Return whether any unit can depend on others by their directories, as with Terragrunt's `dependency` blocks."""
     analyses = (source_analysis(unit, driver_of(unit)) for unit in rendering.units.values())
     return any(analysis and analysis.requires for analysis in analyses)
 
 
 def declared_inputs(unit: CheckedUnit) -> Inputs:
-    """Return a checked unit's inputs."""
+    """Like `inputs_of`, for a `CheckedUnit`."""
     return inputs_of(unit.rendered, unit.driver)
 
 
 def inputs_of(unit: RenderedUnit, driver: Driver) -> Inputs:
-    """Return an unchecked unit's inputs."""
+    """Return the sources and file globs that a driver declares for a unit."""
     return call_driver_hook(unit, "the inputs", lambda: driver.inputs(unit.spec))
 
 
 def call_driver_hook(unit: RenderedUnit, what: str, ask: Callable[[], T]) -> T:
-    """Call a driver hook. Raises NYL-DRIVER-INVALID for any exception other than NylError."""
+    """Call `ask`, which determines `what` for a unit. Any exception but NylError becomes NYL-DRIVER-INVALID."""
     try:
         return ask()
     except NylError:
@@ -277,6 +298,7 @@ def recovery_policy(unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Reco
 
 def needs_approval_to_rerun(unit: CheckedUnit) -> bool:
     """Return whether a current unit runs again only with an approval."""
+    # With CONVERGE, nyl runs even an uncertain unit again automatically.
     is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
     return not is_safe_to_repeat or unit.rendered.approval is not None
 
@@ -326,12 +348,12 @@ def expansion_errors(environment: str, rendering: Rendering, expansions: Mapping
 
 
 def completions(environment: str, source: SourceProject | None) -> CompletionOf:
-    """Return a function that computes completions."""
+    """Return a function that completes specs, however slow that is. Without `source`, it leaves them unchanged."""
     return _Completions(environment, source, lambda driver, unit, project: driver.complete(unit, project))
 
 
 def cached_completions(environment: str, source: SourceProject | None) -> CompletionOf:
-    """Return a function that only looks up cached completions."""
+    """Like `completions`, but the function only looks up results in the driver's cache."""
     return _Completions(environment, source, lambda driver, unit, project: driver.recall(unit, project))
 
 
@@ -347,6 +369,7 @@ def _with_references(
     paths: Mapping[str, PromotionPath],
     report: Callable[[NylError], None],
 ) -> CheckedUnit:
+    """Parse a unit's references and collect its producers, without checking that the producers exist."""
     references = tuple(read_references(unit, driver.reference_fields, report))
     producers = (*unit.depends_on, *(reference.producer for reference in references))
     addresses = {address.seen_from(environment) for address in producers}
@@ -357,10 +380,14 @@ def _with_references(
 
 
 def _preview_target_errors(environment: Environment, unit: RenderedUnit) -> Iterator[NylError]:
-    """Require that a preview publishes its own copy of a target, and that no other environment does."""
+    """Check which DeploymentTarget a KubernetesPublication publishes.
+
+    If a preview's template sets `spec.target`, the preview gets a copy of that target under its own name. The preview
+    may publish only that copy, and a declared environment must not publish it.
+    """
     target = unit.spec["target"]
     if not environment.is_preview:
-        if "copy" in unit.spec:
+        if "copy" in unit.spec:  # Expansion adds this field if the target is a copy.
             yield _invalid(unit, f"publishes the target of preview {target}", "publish a declared DeploymentTarget")
         return
     has_own_copy = "target" in environment.document["spec"]
@@ -374,6 +401,8 @@ def _preview_target_errors(environment: Environment, unit: RenderedUnit) -> Iter
 
 
 def _setting_errors(environment: Environment, unit: RenderedUnit, driver: Driver) -> Iterator[NylError]:
+    """Yield the errors in a unit's settings that its environment or its kind does not allow."""
+    # The Environment's `spec.admission` limits the variables and secrets that units may request.
     denied = check_admission(unit, environment.name, environment.admission, secret_keys(driver, unit.spec))
     if denied is not None:
         yield denied
@@ -421,7 +450,7 @@ def _checked_promotions(
     paths: Mapping[str, PromotionPath],
     report: Callable[[NylError], None],
 ) -> Iterator[PromotionReference]:
-    """Yield the valid references, each with its path, and report the invalid ones."""
+    """Yield the valid `fromPromotion` references with their PromotionPath filled in, and report the invalid ones."""
     for reference in read_promotion_references(unit, fields, report):
         try:
             yield replace(reference, path=_promotion_path_of(reference, unit, environment, paths))
@@ -432,6 +461,8 @@ def _checked_promotions(
 def _promotion_path_of(
     reference: PromotionReference, unit: RenderedUnit, environment: str, paths: Mapping[str, PromotionPath]
 ) -> str:
+    """Return the one PromotionPath that provides a reference's value. The reference need not specify the path."""
+
     def invalid(problem: str, fix: str) -> NylError:
         message = f"The reference at `{field_path(reference.pointer, 'spec')}` of unit {unit.name} {problem}."
         return NylError(Code.PROMOTION_INVALID, message, fix, unit=unit.name, location=unit.location)
@@ -470,6 +501,10 @@ def _check_producers(
     required_types: Mapping[str, str],
     report: Callable[[NylError], None],
 ) -> None:
+    """Report each required producer that does not exist, and each reference that its producer cannot satisfy.
+
+    `required_types` has the type that a reference's value must have, by the reference's JSON pointer.
+    """
     scope = producers.scope
     references: dict[UnitAddress, list[Reference]] = {}
     for reference in unit.references:
@@ -484,7 +519,7 @@ def _check_producers(
             )
             continue
         producer = known[address.unit]
-        if producer is None:
+        if producer is None:  # It failed to render.
             continue
         for reference in references.get(address, ()):
             try:
@@ -494,7 +529,7 @@ def _check_producers(
 
 
 def _declared_owner(address: UnitAddress, scope: ReferenceScope) -> str | None:
-    """Return the first declared environment that has the unit which a preview's own reference names."""
+    """For a producer that a preview lacks, return the first declared environment that has it."""
     if address.environment is not None:
         return None
     return next((name for name in sorted(scope.environments) if address.unit in (scope.others(name) or ())), None)
@@ -503,6 +538,7 @@ def _declared_owner(address: UnitAddress, scope: ReferenceScope) -> str | None:
 def _check_requirements(
     unit: CheckedUnit, environment: Environment, producers: _Producers, report: Callable[[NylError], None]
 ) -> Iterator[Requirement]:
+    """Yield the attestations that a unit requires of its producers, and report the invalid requirements."""
     for requirement in read_requirements(environment.name, unit.rendered, unit.references):
         address = requirement.producer
         known = producers.in_environment_of(address) or {}

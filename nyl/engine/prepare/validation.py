@@ -1,6 +1,14 @@
-"""Check a project's schemas, templates, references, promotion paths and claims without reading state.
+"""Check a project's templates, references, PromotionPaths and claims without reading state.
 
-The Kubernetes packages are imported only if the project has Kubernetes resources.
+For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. It combines
+three separate checks:
+
+1. `problems_of` checks each environment's units, and the dependencies and PromotionPaths between environments. It uses
+   `ProjectCheck`, which `nyl validate` calls directly.
+2. `tree_problems` checks the Kubernetes resources. It imports their packages only if the project has any.
+3. `claim_problems` finds two units that claim one resource, among those that `declared_claimants` lists.
+
+`project.declared` has the Environments in the project's files. `project.environments` adds the command's previews.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Set
@@ -57,6 +65,8 @@ _Tree = Callable[[], "SourceTree"]
 
 
 class _Rendered(Struct, frozen=True):
+    """An environment's units, the additions that drivers made to their specs, and the errors of both steps."""
+
     rendering: Rendering
     expansions: Mapping[str, Expansion]
     problems: Problems
@@ -65,7 +75,7 @@ class _Rendered(Struct, frozen=True):
 def problems_of(
     project: Project, folder: str, driver_of: DriverOf, tree: _Tree | None = None
 ) -> tuple[Diagnostic, ...]:
-    """Return all errors in a project. `folder` is its directory in the repository."""
+    """Return the errors that `ProjectCheck` finds in all environments. `folder` is the project's directory."""
     check = ProjectCheck(project, folder, driver_of, tree, infers=False)
     environments = [project.environments[name] for name in sorted(project.environments)]
     found = [problem for environment in environments for problem in check.problems(environment)]
@@ -75,8 +85,17 @@ def problems_of(
 class ProjectCheck:
     """Checks environments individually, then the dependencies between them.
 
-    Derived dependencies are read from `tree`, if it is given. With a workspace, pinned sources and submodules are
-    fetched too. `infers=False` skips the resources that units read, which never cause an error.
+    Call `problems` for each environment first. `units`, `unit_count`, `order`, `dependencies` and the checks between
+    environments (`cycle`, `promotions` and `path_warnings`) start from the environments that were checked so far.
+
+    If `tree` provides the repository's files, drivers derive two more kinds of dependencies from the units' files:
+
+    * On a directory, as with Terragrunt's `dependency` blocks.
+    * On a resource that a unit reads, as with `terraform_remote_state`. These never cause an error, and `infers=False`
+      skips them.
+
+    With `workspace`, files in other revisions and in submodules are fetched for that. Without it they are left out, and
+    `repository` identifies the project's own URL.
     """
 
     def __init__(
@@ -101,6 +120,7 @@ class ProjectCheck:
         self.units: dict[str, Mapping[str, CheckedUnit]] = {}
         """The units of each checked environment."""
         self._producers: dict[str, frozenset[str]] = {}
+        """The environments that each checked environment depends on."""
 
     @classmethod
     def of_worktree(cls, workspace: "Workspace", *, infers: bool = True) -> Self:
@@ -138,6 +158,7 @@ class ProjectCheck:
         return check_units(environment, rendered.rendering.units, self._driver_of, scope, problems, rendered.expansions)
 
     def _check_input_globs(self, units: Iterable[CheckedUnit], problems: Problems) -> None:
+        """Report each unit with an input glob that leads out of its repository, for which `rooted` raises."""
         for unit in units:
             try:
                 inputs = declared_inputs(unit)
@@ -171,7 +192,7 @@ class ProjectCheck:
         return tuple(error.diagnostic for error in path_errors(self._project, self.units.keys(), self._known_units))
 
     def path_warnings(self) -> tuple[Diagnostic, ...]:
-        """Return the warnings about the paths to the checked environments, unless an error may be their cause."""
+        """Warn about unused PromotionPaths to the checked environments, unless an error may be the cause."""
         project = self._project
         if self.promotions():
             return ()
@@ -228,6 +249,7 @@ class ProjectCheck:
         return ResourceEdges(self._directory_edges.sources)
 
     def _known_units(self, name: str) -> KnownUnits | None:
+        """Return a declared environment's units, with None for each that failed to render. Otherwise return None."""
         environment = self._project.declared.get(name)
         if environment is None:
             return None
@@ -253,7 +275,8 @@ def declared_claimants(
 ) -> Iterator[Claimant]:
     """Yield the enabled units that have claims, by default those of every declared environment.
 
-    Invalid units are reported by validation. Here they count as units with unknown claims.
+    `directory` is the project's directory in `tree`. An invalid unit is yielded with `claims=None`, which means that
+    its claims are unknown. Validation reports its errors.
     """
     tree = cache(tree)
     if environments is None:
@@ -272,8 +295,10 @@ def _claimant(
     project: Project, directory: str, tree: _Tree, environment: str, unit: RenderedUnit, driver: Driver
 ) -> Claimant:
     claims = None
+    # The paths and content digests of the unit's sources. A teardown uses them to recognize a renamed unit.
     source_identities = set[str]()
     with suppress(NylError):
+        # A source field with its own revision reads another commit, whose files are not in `tree`.
         fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
         paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in fields}
         for files, path in paths.values():
@@ -294,7 +319,10 @@ def _claimant(
 
 
 def has_claims(driver: Driver | None, spec: Data | None = None) -> bool:
-    """Return whether a unit has claims. A script without any must not depend on other environments' states."""
+    """Return whether a unit's driver reports claims. A Command has claims only if it sets `spec.claims`.
+
+    A run reads the other environments' states to check claims, and a Command without any must not depend on them.
+    """
     if driver is None or not callable(getattr(driver, "claims", None)):
         return False
     return driver.kind != SCRIPT_KIND or "claims" in (spec or {})
@@ -309,27 +337,30 @@ def static_claims(unit: RenderedUnit, driver: Driver, source: ClaimSource) -> Cl
             return None
         if not isinstance(names, list | tuple) or not all(isinstance(name, str) for name in names):
             raise TypeError(f"expected a list of strings, got {names!r}")
+        # `Claims` maps each resource to the ID of its instance. `ABSENT` stands for no ID.
         return dict.fromkeys(names, ABSENT)
 
     return call_driver_hook(unit, "the claimed resources", query)
 
 
 def claim_namespace(driver: Driver | None) -> object:
-    """Return a value that is equal for drivers with one implementation of `claims`."""
+    """Return a driver's `claims` method. Drivers that share it, like Terraform and OpenTofu, name resources alike."""
     return getattr(type(driver), "claims", None)
 
 
 def claim_problems(claimants: Iterable[Claimant], environments: Collection[str]) -> tuple[Diagnostic, ...]:
     """Report the units of the given environments that claim the same resource as a unit of any environment."""
+    # Of two conflicting units, the later one gets the error, so the given environments must come last.
     selected_last = sorted(claimants, key=lambda unit: unit.environment in environments)
     found = (error.diagnostic for error in duplicate_errors(selected_last))
     return tuple(problem for problem in found if problem.environment in environments)
 
 
 def path_errors(project: Project, environments: Set[str], units_of: Renderings) -> Iterator[NylError]:
-    """Yield the errors in the paths from or to `environments`, and in paths between unknown environments.
+    """Yield the errors in the PromotionPaths from or to `environments`, and in those between two unknown environments.
 
-    Selectors and evidence are checked only if `units_of` returns the source's units.
+    The values that a path selects, and the attestations that it requires (its `evidence`), are checked only if
+    `units_of` returns the units of its source environment.
     """
     for path in project.promotion_paths.values():
         ends = {"from": path.from_environment, "to": path.to_environment}
@@ -347,9 +378,9 @@ def path_errors(project: Project, environments: Set[str], units_of: Renderings) 
 
 
 def unused_path_warnings(project: Project, target: str, only: str | None = None) -> Iterator[Diagnostic]:
-    """Warn about each path, or `only` one, that gives its target neither a commit nor values.
+    """Warn about each PromotionPath to the environment `target` that provides neither its commit nor any values.
 
-    This is not an error, because a team may use `nyl promote` as a gate.
+    This is not an error, because a team may use `nyl promote` as a gate. `only` limits the check to one path.
     """
     environment = project.environments.get(target)
     if environment is None:
@@ -386,7 +417,10 @@ def source_errors(project: Project, environment: Environment) -> Iterator[NylErr
 
 
 def _pipeline_errors(project: Project, environment: Environment) -> Iterator[NylError]:
-    """Yield an error unless the environment is in one pipeline, because a mistyped label could bypass its staging."""
+    """If nyl.toml groups environments with `[github.pipelines]`, require a declared one to be in exactly one group.
+
+    Otherwise, a mistyped label could let it deploy without waiting for its staging environment.
+    """
     pipelines = project.config.github.pipelines
     found = matching_pipelines(pipelines, environment)
     if not pipelines or len(found) == 1 or environment.is_preview:

@@ -1,4 +1,13 @@
-"""The project in its working tree, with its repository, configuration, cache and secrets provider."""
+"""The `Workspace`: a command's access to its project, repository, configuration, cache and secrets.
+
+A command starts with `Workspace.open`, which finds nyl.toml. It can then read the project from two places:
+
+* From the working tree, including uncommitted changes: `worktree`, `worktree_files` and `config`.
+* From a commit, such as the source commit of a run: `project_at`, `tree_at` and `config_at`.
+
+Two kinds of secrets appear here. The methods from `secret_names` to `secret_values` collect the GitHub secrets, so that
+output can be masked. `project_secrets`, at the end, opens the provider that nyl.toml configures for the units' secrets.
+"""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -43,6 +52,8 @@ if TYPE_CHECKING:
 
 
 class _Place(Struct, frozen=True):
+    """The project's location and the command's options. `Workspace` describes them under its own attributes."""
+
     root: Path
     folder: str
     is_local: bool = False
@@ -50,7 +61,11 @@ class _Place(Struct, frozen=True):
 
 
 class Workspace:
-    """A project in a working tree. Files and Git objects are read on first use."""
+    """A project in a working tree. Files and Git objects are read on first use.
+
+    A command passes its workspace everywhere, so other modules also use it to share data for the rest of the command.
+    That data is in the attributes from `optional_fetches` to `preview_path`.
+    """
 
     def __init__(
         self, repository: Repository, place: _Place, environ: Mapping[str, str], clock: Clock, listener: Listener
@@ -67,26 +82,43 @@ class Workspace:
         self.clock = clock
         self.listener = listener
         self.kinds = DriverRegistry()
+        """The installed drivers, by unit kind."""
         self.objects = ObjectReader(repository)
         self.optional_fetches = OptionalFetches()
+        """Limits the time that the command loses on fetches that it can do without."""
         self.watched_refs = WatchedRefs()
+        """The source refs to add to the next fetch, and the results of earlier fetches."""
         self.unconfirmed: dict[str, set[tuple[str, tuple[str, ...]]]] = {}
-        """Per environment, the commits (with their revisions) that only cached refs have shown to be reachable."""
+        """The source commits that were accepted because the clone's cached refs have them on an allowed branch.
+
+        A force push outdates those refs, so `confirm_reachable` repeats the check. Each environment has pairs of a
+        commit and the revisions that are allowed in addition to the protected refs.
+        """
         self.updated_merge: str | None = None
         """The commit that a pull request's plan uses instead of HEAD, because the base branch has moved."""
         self.spool: Spool | None = None
-        """Stores large plan texts. Without it, reports contain plain strings."""
+        """Stores large plan texts in a file, if the CLI has set it. Without it, reports contain plain strings."""
         self.declared_claims: dict[str, Declarations] = {}
         """The claims of every environment's units, by commit. The runs of all environments check the same ones."""
         self.stored_secrets: set[str] = set()
-        """The GitHub secrets in the state documents read so far. This job may not have their variables."""
+        """The values of the GitHub secrets in the state documents read so far, for example in a unit's output.
+
+        They must be masked even if this job does not receive those secrets.
+        """
         self.overridden_states: dict[str, StateSnapshot] = {}
-        """The states that may have a rollback or a hotfix, by environment, as last read or written."""
+        """The states that may have a rollback or a hotfix (a run with --source), by environment.
+
+        Each is kept as it was last read or written. The command's advice about these environments gets a caution.
+        """
         self.secrets_providers: dict[str | None, SecretsProvider] = {}
         """The providers by `secrets_scope`, so that each reads its secrets once."""
+        # This is a function, so nyl.toml is not read until Git needs the setting.
         repository.signing.is_requested = lambda: self.config.sign_commits
         self.preview_path: str | None = None
-        """The project's path in the state of the preview that is being removed. Its branch may have moved it."""
+        """While a preview is removed, the project directory that the preview's state records.
+
+        The preview's branch may have moved the project, so `folder_at` tries this directory too.
+        """
         self._previews: Mapping[str, Environment] = {}
         self._projects: dict[str, Project] = {}
         self._partial_projects: dict[str, Project] = {}
@@ -141,7 +173,10 @@ class Workspace:
         return self.cancellation.cancelled
 
     def track_override(self, snapshot: "StateSnapshot") -> None:
-        """Update `overridden_states`. Other states are not kept, because a command may read hundreds."""
+        """Update `overridden_states` with a state that was just read or written.
+
+        A state without a possible rollback or hotfix is not kept, because a command may read hundreds of states.
+        """
         has_run_with_source_option = any(run.record.chosen_by is not None for run in snapshot.runs.values())
         has_promoted_rollback = any(record.rollback for record in snapshot.promotions.values())
         if snapshot.override or has_run_with_source_option or has_promoted_rollback:
@@ -174,15 +209,15 @@ class Workspace:
 
     @cached_property
     def secret_variables(self) -> Mapping[str, str]:
-        """The `secret_names` that have a value in this job."""
+        """The values of the `secret_names` that are set in this job, by name."""
         return {name: self.environ[name] for name in sorted(self.secret_names) if self.environ.get(name)}
 
     def github_secrets(self) -> tuple[str, ...]:
-        """Return the values of the `secret_variables`, and the `stored_secrets`."""
+        """Return the values of all known GitHub secrets: those of this job, and those found in the state."""
         return (*self.secret_variables.values(), *self.stored_secrets)
 
     def secret_values(self) -> tuple[str, ...]:
-        """Return the `github_secrets`, and the values that units have masked with `add-mask` so far."""
+        """Return the values to mask: the `github_secrets`, and those that units have passed to `add-mask` so far."""
         return (*self.github_secrets(), *requested_masks.values)
 
     def _workflow_secret_names(self) -> set[str]:
@@ -227,6 +262,7 @@ class Workspace:
     @cached_property
     def worktree_files(self) -> WorktreeTree:
         """The files of the working tree, uncommitted changes included."""
+        # Git looks for changes in another thread while the commit is read.
         changes = Background(lambda: worktree_changes(self.repository, self.project_folder))
         head_files = self.head_files
         return WorktreeTree(self.root, head_files, changes.result(), self.project_folder)
@@ -239,7 +275,10 @@ class Workspace:
 
     @cached_property
     def worktree(self) -> Project:
-        """The project in the working tree, including uncommitted changes."""
+        """The resources that the working tree declares, including uncommitted changes.
+
+        Each of the next three methods replaces this value. After `use_merge`, it is therefore a commit's project.
+        """
         return self.project_of(self.worktree_files)
 
     def use_merge(self, commit: str) -> None:
@@ -311,9 +350,10 @@ class Workspace:
         return CommitTree(self.objects, commit, self.folder_at(commit), self.listing(commit))
 
     def folder_at(self, commit: str) -> str:
-        """Return the project's directory in a commit: the current one, or the first match in `previous_paths`.
+        """Return the project's directory in a commit, which differs from `project_folder` if the project has moved.
 
-        Raises NYL-PATH-REFUSED for a previous path outside the repository.
+        The first of `project_folder`, `previous_paths` and `preview_path` that has a nyl.toml is returned, or else
+        `project_folder`. Raises NYL-PATH-REFUSED for a path outside the repository.
         """
         entries = self.listing(commit)
         location = Location(self.config.file)
@@ -333,6 +373,7 @@ class Workspace:
         if not self.has_project_at(commit):
             from nyl.engine.prepare.state_commits import reject_state_commit
 
+            # A commit of nyl's state gets its own error, because it must not be edited as the fix below advises.
             reject_state_commit(self.objects, commit, Code.PROJECT_MISSING)
             path = _config_file_in(self.folder_at(commit))
             raise NylError(
@@ -390,6 +431,8 @@ def secrets_scope(workspace: Workspace, environment: str | None) -> str | None:
     Outside an environment, as in `nyl render`, the user can select one with NYL_ENVIRONMENT.
     """
     config = workspace.config.secrets
+    # The placeholder is the environment's name in the provider's settings, as in a SOPS file's path. A `command`
+    # provider needs none, because it receives the name in NYL_ENVIRONMENT.
     is_per_environment = config.has_placeholder or config.provider is SecretsProviderKind.COMMAND
     if not is_per_environment:
         return None
