@@ -1,4 +1,10 @@
-"""Select the environments of one command, render each at its source commit, and order them producers first."""
+"""Select the environments of one command, render each at its source commit, and order them producers first.
+
+Take `nyl reconcile -e prod -e shared`, where a unit of `prod` reads an output of `shared`. `open_invocation` renders
+both and puts `shared` first. The command then calls `Invocation.prepare` to validate each environment.
+
+A "promotion path" is a PromotionPath resource, which passes versions from one environment to the next.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -62,10 +68,11 @@ class Invocation(Struct, dict=True):
     """The branch that a planned pull request targets."""
     _slots: "SlotPool | None" = None
     checks_policies: bool = True
+    """False if no policy applies, as in the removal of a preview."""
 
     @classmethod
     def unrendered(cls, workspace: Workspace, author: Identity | None = None, concurrency: int | None = None) -> Self:
-        """Return an invocation for a command that uses only recorded units."""
+        """Return an invocation without environments, which suffices for a command that uses only recorded units."""
         sources = SourceProjects(workspace, author)
         return cls(workspace, order=(), rendered={}, sources=sources, author=author, concurrency=concurrency)
 
@@ -80,7 +87,13 @@ class Invocation(Struct, dict=True):
 
     @cached_property
     def _policies(self) -> "PolicySet | None":
+        """The policies of the checkout, together with those of a second commit if there is one.
+
+        In a pull request, that is the base branch. Otherwise it can be a newer tip of the default branch, so that an
+        outdated checkout does not escape the policies that were added since.
+        """
         workspace = self.workspace
+        # `updated_merge` replaces HEAD in a pull request whose base branch has moved.
         commit = self.snapshot_commit or workspace.updated_merge or workspace.head
         if commit is None:
             return None
@@ -113,7 +126,7 @@ class Invocation(Struct, dict=True):
 
     @cached_property
     def workers(self) -> WorkerPool:
-        """The threads on which the jobs of `interleave` call drivers, one per slot."""
+        """The threads on which the jobs of `interleave` call drivers, one per unit that runs in parallel."""
         return WorkerPool(self.slot_count)
 
     def interleave(self, jobs: Mapping[str, Job[_Result]]) -> tuple[_Result, ...]:
@@ -126,7 +139,7 @@ class Invocation(Struct, dict=True):
 
     @contextmanager
     def open_slots(self) -> Iterator["SlotPool"]:
-        """Provide the checkout slots. Nested blocks share them, and the outermost block removes them."""
+        """Provide the directories in which units run. Nested blocks share them, and the outermost removes them."""
         if self._slots is not None:
             yield self._slots
             return
@@ -168,7 +181,11 @@ class Invocation(Struct, dict=True):
         return attempt()
 
     def _prepare(self, consumer: RenderedEnvironment) -> PreparedEnvironment:
-        """Validate an environment against its selected producers, or at its own commit if they are ahead of it."""
+        """Validate an environment's units, and their references to the other selected environments.
+
+        A producer that runs a newer commit may have renamed or replaced a unit that the consumer still reads. If the
+        validation fails in that case, it is repeated with the producers' units at the consumer's commit.
+        """
         try:
             return prepare_environment(self.workspace, consumer, partial(self._units_of, consumer))
         except NylError:
@@ -183,15 +200,19 @@ class Invocation(Struct, dict=True):
         return not all(is_ancestor(repository, each.source.tip, [consumer.source.tip]) for each in producers)
 
     def _units_of(self, consumer: RenderedEnvironment, name: str) -> Mapping[str, RenderedUnit] | None:
-        """Return another environment's enabled units. An unselected one is rendered at the consumer's commit."""
+        """Return another environment's enabled units, or None if it is unknown.
+
+        An unselected environment or a preview is looked up among the Environments of the consumer's commit.
+        """
         if name in self.rendered and not self.rendered[name].environment.is_preview:
             return self.rendered[name].rendering.units
         return _units_at_commit_of(consumer, name)
 
 
 def _known_default_tips(remote: SourceRemote) -> list[str]:
+    """Return the default branch's tips without fetching: from this command's fetches, or else from the clone."""
     ref = remote.default_pattern
-    if remote.is_embedded:
+    if remote.is_embedded:  # There is no remote, or the command has --local.
         local_tip = remote.objects.resolve(ref)
         return [local_tip] if local_tip else []
     return remote.fetched_tips([ref]) or remote.known_tips([ref])
@@ -215,8 +236,10 @@ def open_invocation(
     """Select, render and order environments. `author` is used for commits and defaults to Git's identity.
 
     Raises errors that concern the whole selection, such as an unknown name or a cycle. Others are kept in `failures`.
-    Commands that execute no units clear `requires_promotion`; see `recorded_source`. `promotions` replaces the stored
-    records of its paths.
+
+    A command that executes no units passes `requires_promotion=False`. An environment that still awaits its first
+    promotion is then rendered at its last reconciled commit, or at HEAD. `nyl plan --promote` passes `promotions`: by
+    promotion path, the records to use instead of the stored ones.
     """
     project = workspace.worktree
     for name in selection.names:
@@ -242,7 +265,7 @@ def open_invocation(
             rendered[declared.name] = render_environment(workspace, declared, source, invocation.sources)
         except NylError as error:
             invocation.failures[declared.name] = error.about(environment=declared.name)
-    invocation.states.batch(())
+    invocation.states.batch(())  # Later fetches no longer include the states of all selected environments.
     invocation.rendered = rendered
     invocation.producers = _producers(invocation, [environment.name for environment in selected])
     invocation.order = order_environments(invocation.producers)
@@ -250,12 +273,14 @@ def open_invocation(
 
 
 def _producers(invocation: Invocation, selected: list[str]) -> dict[str, frozenset[str]]:
+    """Return the environments that each selected one needs. If only one is selected, its set is left empty."""
     producers = dict.fromkeys(selected, frozenset[str]())
     if len(selected) < 2:
         return producers
     for name, rendered in invocation.rendered.items():
         producers[name] = environments_needed(invocation.workspace, rendered)
-    # The inferred dependencies of one commit have no cycle, but environments can run different commits.
+    # nyl infers some dependencies from the units' files, such as a read of another Terraform state. Those of one commit
+    # have no cycle, but environments can run different commits. Only the declared dependencies count then.
     if cycle_of(producers):
         for name, rendered in invocation.rendered.items():
             producers[name] = environments_needed(invocation.workspace, rendered, inferred=False)
@@ -270,6 +295,13 @@ def _choose_source(
     requires_promotion: bool,
     promotions: Mapping[str, PromotionRecord],
 ) -> Source:
+    """Return an environment's source commit, from the first of these that applies:
+
+    1. The proposal: the commit of a pull request or push, which is planned as if it were merged.
+    2. The snapshot of --worktree.
+    3. --source.
+    4. The environment's `spec.source`, which may name a promotion path.
+    """
     if (proposal := choice.proposal) is not None:
         project = invocation.workspace.worktree
         plans_before_promotion = planned_first_stage(project, environment, proposal.branch) is not None
@@ -285,7 +317,11 @@ def _choose_source(
 
 
 def planned_first_stage(project: Project, environment: Environment, branch: str | None) -> str | None:
-    """If pull requests into `branch` plan a promoted environment, return the environment that their merges deploy."""
+    """Return the start of an environment's chain of promotions, if pull requests into `branch` plan the environment.
+
+    Suppose that versions are promoted from dev to staging to prod. The result for prod is `dev` if dev deploys
+    `branch`, and the path to prod sets `planPullRequests`. Otherwise it is None.
+    """
     path = source_path(project, environment)
     if branch is None or path is None or not path.plan_pull_requests:
         return None
@@ -296,7 +332,7 @@ def planned_first_stage(project: Project, environment: Environment, branch: str 
 
 
 def _follows(source: EnvironmentSource, branch: str | None) -> bool:
-    """Return whether an environment's source tracks a branch."""
+    """Return whether an environment deploys the commits that reach `branch`. None stands for any branch."""
     if source.commit is not None or source.promotion_path is not None:
         return False
     return branch is None or source.revision in (None, branch, f"refs/heads/{branch}")

@@ -1,4 +1,10 @@
-"""Read the output of `nyl plan -o json` for `nyl reconcile --plan`, `--shown` and the Action."""
+"""Read the JSON plans that limit a reconcile, as in `nyl reconcile --plan plan.json --shown earlier.json`.
+
+`read_plan_file` reads the file of --plan, a reviewed output of `nyl plan -o json`. `read_shown_files` reads those of
+--shown: earlier plans that a person saw, such as a pull request's. The run destroys only what those plans list.
+
+Both use `read_report_file`, as does nyl's GitHub Action.
+"""
 
 import hashlib
 from collections.abc import Iterable, Mapping
@@ -17,9 +23,10 @@ from nyl.engine.rules.reviewed_plan import ReviewedPlan, ReviewedUnit, ShownUnit
 
 _Decoded = TypeVar("_Decoded")
 _REPORT_START = b'{\n  "apiVersion"'
+"""Identifies the layout in which `nyl.report.documents` writes JSON: one field per line, and two spaces per level."""
 
 _PLAN_TEXT_START = b'          "changes": '
-"""Starts the line with a unit's plan text in a report that begins with `_REPORT_START`."""
+"""In that layout, starts the line with a unit's plan text: `environments.<name>.units.<name>.changes`."""
 
 
 class _Diagnostic(Struct, frozen=True):
@@ -27,12 +34,17 @@ class _Diagnostic(Struct, frozen=True):
 
 
 class _Section(Struct, frozen=True):
+    """One environment's part of a --plan file."""
+
     units: Mapping[str, ReviewedUnit]
     project: str | None = None
+    """The `project_digest` of the planned project. None after a failure, with --teardown, or from an older nyl."""
     replaces: str | None = None
+    """The commit that was deployed when the plan was made."""
     diagnostics: tuple[_Diagnostic, ...] = ()
 
     def as_reviewed_plan(self, file_digest: str) -> ReviewedPlan:
+        # A plan has this warning if it replaces a hotfix, which is a commit that was deployed with --source.
         removes_hotfix = any(each.code == Code.SOURCE_OVERRIDE_ENDED.value for each in self.diagnostics)
         return ReviewedPlan(file_digest, self.units, removes_hotfix, self.replaces)
 
@@ -58,11 +70,14 @@ class ShownPlans(Struct, frozen=True):
     consents: Mapping[str, Mapping[str, list[Consent]]]
     """The changes that a person saw, by environment and unit."""
     unattended: frozenset[str]
-    """The environments for which the Action found that no person saw the `--plan` file."""
+    """The environments whose plan for this run no person saw. The GitHub Action notes this in its `--shown` file."""
 
 
 def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dict[str, ReviewedPlan]:
-    """Return each environment's plan. Raises NYL-USAGE unless the file has this project's plans for all of them."""
+    """Return each environment's plan. `project` is this project's `project_digest`.
+
+    Raises NYL-USAGE unless the file has this project's plans for all the environments.
+    """
     names = tuple(environments)
     plan_command = CommandLine("plan", names, argument="-o json").with_options(preview=True)
     fix = Sentence("create the file in this project with ", plan_command)
@@ -82,7 +97,8 @@ def read_plan_file(file: Path, project: str, environments: Iterable[str]) -> dic
 def read_report_file(file: Path) -> tuple[bytes, str]:
     """Return a JSON report with its plan texts emptied, and the digest of the whole file. Raises OSError.
 
-    A report that was reformatted is returned unchanged.
+    The plan texts, such as Terraform's output, can be very large. They are dropped line by line, before the report is
+    parsed, so that only one is in memory at a time. A report that was reformatted is returned unchanged.
     """
     content = bytearray()
     digest = hashlib.sha256()
@@ -95,7 +111,7 @@ def read_report_file(file: Path) -> tuple[bytes, str]:
 
 
 def read_shown_files(files: Iterable[Path]) -> ShownPlans:
-    """Combine the changes in several plans. Raises NYL-USAGE."""
+    """Combine the changes that several `--shown` files list. Raises NYL-USAGE."""
     unattended = set[str]()
     shown: dict[str, dict[str, list[Consent]]] = {}
     for file in files:
@@ -124,6 +140,7 @@ def _decode(file: Path, kind: type[_Decoded], fix: str) -> tuple[_Decoded, str]:
 
 
 def _without_text(line: bytes) -> bytes:
+    """Turn the line `"changes": "<text>",` into `"changes": "",`. Any other value is left for the parser."""
     value_end = line.rfind(b'"') + 1
     if not _is_json_string(line[len(_PLAN_TEXT_START) : value_end]):
         return line

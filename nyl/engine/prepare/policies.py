@@ -1,8 +1,13 @@
 """Load the policies that are in force, select them for a unit, and validate their declarations.
 
-Policies come from the checkout and not from a unit's source commit, so that a rollback is checked with today's rules.
-A pull request is also checked with its base's policies, and an outdated checkout with the default branch's. Each
-commit's policies select by that commit's labels, so a change cannot escape a policy by removing a label.
+Policies come from the checked-out commit and not from a unit's source commit, so that a rollback is checked with
+today's rules. A second commit, the "base", can add policies: the base branch of a pull request, or the default branch
+if the checked-out commit lacks its tip.
+
+Suppose that a policy selects the units labelled `tier: data`, and a pull request removes that label from `db`. Each
+commit's policies select by that commit's labels, so the base's policy still checks `db`.
+
+`PolicySet` loads and selects the policies, and `PolicyVersion.place` provides the files with which each program runs.
 """
 
 import re
@@ -35,7 +40,7 @@ _Labels = Sequence[Mapping[str, str]]
 
 
 class PolicyVersion(Struct, frozen=True):
-    """A policy with the commit that provides its declaration and files."""
+    """A policy as one commit declares it, with that commit's project and files."""
 
     policy: Policy
     project: Project
@@ -46,20 +51,24 @@ class PolicyVersion(Struct, frozen=True):
     """The commit's role in messages, such as "the base branch"."""
 
     def place(self, workspace: Workspace) -> UnitCheckouts:
-        """Return the program's checkout: its declared files, or else the whole commit. Raises NYL-SOURCE-INPUT."""
+        """Describe the directory in which the program runs. Raises NYL-SOURCE-INPUT.
+
+        The directory has the policy's `files`, or the whole commit if the policy lists none.
+        """
         content = self.content
         paths = None if self.policy.files is None else _declared_files(self.policy, content)
         git_filtered_files = content.source_tree(workspace.objects, workspace.cache).filtered
-        # The rules may be in any submodule, and the program would pass without them.
+        # Without `files`, the rules may be in any submodule, and the program would pass without them.
         required = content.entries.submodules if paths is None else paths
         request = CheckoutRequest(content, paths, filtered=git_filtered_files, inputs=required)
+        # A unit can have several directories. A policy has only the main one, which is request number 0.
         return UnitCheckouts(contents={MAIN: content}, layout=SlotLayout(requests=(request,), places={MAIN: 0}))
 
 
 class PolicySet:
-    """The policies of the checkout at `commit` and of a pull request's base branch. Raises NylError if unreadable.
+    """The policies of the checked-out `commit` and of its base. Raises NylError if they are unreadable.
 
-    Outside a pull request, `default_tip` is a tip of the default branch that takes the place of the base.
+    The base is the tip of a pull request's `base_branch`, or else `default_tip`, a tip of the default branch.
     """
 
     def __init__(
@@ -75,11 +84,11 @@ class PolicySet:
             origin = "the default branch"
         self._base = None if base_commit is None else _policies_at(workspace, base_commit, origin)
         self._history_of = cache(lambda name: DeclarationHistory(workspace, workspace.worktree.environments[name]))
-        self._history_lock = threading.Lock()
+        self._history_lock = threading.Lock()  # Units that run in parallel select their policies in separate threads.
 
     @property
     def changes(self) -> PolicyChanges | None:
-        """How the checkout's policies differ from those of the base branch, if they do."""
+        """How the checked-out commit's policies differ from those of the base, if they do."""
         own = self._own
         base = self._own if self._base is None else self._base
         changes = PolicyChanges(
@@ -90,14 +99,15 @@ class PolicySet:
         return None if changes == PolicyChanges() else changes
 
     def for_execution(self, environment: Environment, unit: CheckedUnit, source: Project) -> list[PolicyVersion]:
-        """Select the policies for a unit of the project `source`."""
+        """Select the policies for a unit's execution. `source` is the project at the unit's source commit."""
         names = {unit.name, *unit.rendered.former_names}
         wanted = UnitIdentity(
             environment.name, unit.name, uid=None, api_version=unit.rendered.api_version, kind=unit.rendered.kind
         )
 
         def labels_after_rename(commit: str) -> _Labels:
-            """Follow a rename that is newer than `source`, as after a rollback or a promotion."""
+            """Return the unit's labels under its new name in `commit`, or else its labels in `source`."""
+            # After a rollback or a promotion, `source` may be older than a rename.
             with self._history_lock:
                 renamed = self._history_of(environment.name).under_any_name(wanted, names, commit)
             return [each.labels for each in renamed] or _labels(source, environment, names)
@@ -105,7 +115,7 @@ class PolicySet:
         return self._select(environment, names, kind=None, fallback_labels=labels_after_rename)
 
     def for_teardown(self, environment: Environment, document: DesiredUnit) -> list[PolicyVersion]:
-        """Select the policies for a recorded unit."""
+        """Select the policies for a recorded unit's teardown."""
         last_labels = partial(self._last_labels, environment, document)
         # After a change of kind, the labels under this name belong to the unit's successor.
         return self._select(environment, {document.unit.name}, kind=document.unit.kind, fallback_labels=last_labels)
@@ -117,7 +127,11 @@ class PolicySet:
         kind: str | None,
         fallback_labels: Callable[[str], _Labels],
     ) -> list[PolicyVersion]:
-        """Select in name order, base first. `fallback_labels` is for a commit that does not declare the unit."""
+        """Return the policies that select a unit, sorted by name. Of two with one name, the base's comes first.
+
+        A policy's commit is searched for a unit with one of `names`, and with `kind` unless that is None. If the commit
+        declares no such unit, `fallback_labels(commit)` supplies the labels.
+        """
         selected: list[PolicyVersion] = []
         for version in (*(self._base or {}).values(), *self._own.values()):
             policy = version.policy
@@ -129,13 +143,17 @@ class PolicySet:
                 if not _may_select_unit(policy, labels):
                     continue
             is_duplicate = any(version.identity == other.identity for other in selected)
-            # Without `files`, the program can read any file that the pull request changes.
+            # A policy that is equal in both commits runs once. Without `files` it runs in both, because its program can
+            # read any file that the pull request changes.
             if policy.files is None or not is_duplicate:
                 selected.append(version)
         return sorted(selected, key=lambda version: version.policy.name)
 
     def _last_labels(self, environment: Environment, document: DesiredUnit, commit: str) -> _Labels:
-        """Search the history, because a label that was added after the unit's last execution is not recorded."""
+        """Return the labels of a removed unit's last declaration on each branch that was merged into `commit`.
+
+        The state does not suffice, because it lacks a label that was added after the unit's last execution.
+        """
         with self._history_lock, suppress(NylError):
             if lineage := self._history_of(environment.name).lineage(document.unit, commit):
                 return [declaration.labels for declaration in lineage.newest.values()]
@@ -145,7 +163,10 @@ class PolicySet:
 def policy_problems(
     project: Project, content: Content, units: Mapping[str, Collection[CheckedUnit]], *, is_complete: bool
 ) -> Iterator[Diagnostic]:
-    """Validate a project's policies against its `units` by environment. `is_complete` means that those are all."""
+    """Validate a project's policies. `units` has the units of each environment that is being validated.
+
+    `is_complete` means that these are all environments of the project. Only then is an unused policy reported.
+    """
     for policy in project.policies.values():
         environments = [project.environments[name] for name in units]
         checked_environments = [each for each in environments if _checks_any(policy, project, each, units[each.name])]
@@ -163,7 +184,7 @@ def policy_problems(
 
 
 def admission_error(policy: Policy, environment: Environment) -> NylError | None:
-    """Return an error if the environment's `admission` denies the policy's variables or secrets."""
+    """Return an error if a policy requests a variable or secret that the environment's `spec.admission` denies."""
     denied = denied_requests(policy.spec, environment.admission)
     if not denied:
         return None
@@ -204,9 +225,9 @@ def _labels(project: Project, environment: Environment, names: Collection[str], 
 def _declared_files(policy: Policy, content: Content) -> tuple[str, ...]:
     """Return the files that a policy lists. Raises NYL-SOURCE-INPUT, because missing rules could count as a pass."""
     for glob in policy.files or ():
-        is_exclusion = content.excluded_by(glob) is not None
+        is_exclusion = content.excluded_by(glob) is not None  # such as `!*.md`
         if not is_exclusion:
-            content.match(glob)
+            content.match(glob)  # raises if the glob matches no file
     return tuple(sorted(content.selected_paths(policy.files or ())))
 
 

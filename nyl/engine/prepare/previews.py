@@ -1,7 +1,12 @@
 """Check that previews stay apart from each other and from the declared environments.
 
-A preview's branch is unreviewed and may edit or delete any Environment. Its checks therefore also use the default
-branch's declarations and the states on the remote.
+`nyl preview up` creates a preview, such as `pr-7`, from an EnvironmentTemplate. `check_name` checks that no environment
+has that name. `template_problems` checks that the preview shares no resources, which its removal would destroy.
+
+A preview's branch is unreviewed and may edit or delete any Environment, and so hide the owner of a resource. The checks
+therefore also use the default branch's declarations and the states on the remote; see `hidden_states`.
+
+The preview commands also use `describe_preview` for their reports, and `changed_error` for a concurrent change.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -41,6 +46,7 @@ def describe_preview(snapshot: StateSnapshot) -> PreviewReport:
     assert record is not None
     for unit, observed in sorted(snapshot.observed.items()):
         receipt = observed.receipt
+        # `secret_ranges` lists the outputs that contain a secret.
         url = receipt.outputs.get("url") if receipt and "url" not in receipt.secret_ranges else None
         if isinstance(url, str) and url.startswith("https://"):
             links[unit] = url
@@ -55,7 +61,7 @@ def check_unchanged(environment: Environment, snapshot: StateSnapshot) -> None:
 
 
 def changed_error(name: str, how: str) -> NylError:
-    """Return NYL-PREVIEW-CHANGED."""
+    """Return NYL-PREVIEW-CHANGED. `how` is a verb, such as "updated" or "removed"."""
     message = f"Another command {how} preview {name} while this one was running."
     return NylError(Code.PREVIEW_CHANGED, message, "run the command again if it is still needed", environment=name)
 
@@ -83,8 +89,11 @@ def check_name(states: States, name: str) -> None:
 
 
 def states_outside_checkout(states: States, own: str) -> dict[str, ReadState | NylError]:
-    """Read the `hidden_states` and the other previews. A broken preview is left out, so that it blocks no other."""
-    states.batch_all()
+    """Read the `hidden_states` and the other previews, whose claims the preview named `own` must not take.
+
+    The keys are labels for messages. An unreadable preview is left out, so that it blocks no other.
+    """
+    states.batch_all()  # one fetch for all states
     previews = states.previews().items()
     found: dict[str, ReadState | NylError] = {
         f"preview {name}": state for name, state in previews if name != own and not isinstance(state, NylError)
@@ -95,9 +104,12 @@ def states_outside_checkout(states: States, own: str) -> dict[str, ReadState | N
 def hidden_states(states: States) -> dict[str, ReadState | NylError]:
     """Read the states that the checkout may hide by editing or deleting an Environment.
 
-    Only an error of an Environment on the default branch is returned.
+    These are the states of the default branch's Environments, and all states on default refs (`nyl/<name>/desired`),
+    except those that the checkout declares too. The keys are labels for messages.
+
+    A state that cannot be read is left out. If it exists and the default branch declares it, its error is the value.
     """
-    states.batch_all()
+    states.batch_all()  # one fetch for all states
     declared = states.workspace.worktree.declared
     found: dict[str, ReadState | NylError] = {}
     on_default_branch = {(each.name, each.state) for each in _default_branch_environments(states.workspace)}
@@ -122,7 +134,11 @@ def template_problems(
     name: str | None = None,
     check_inputs: Callable[[Environment, Iterable[CheckedUnit]], Iterable[Diagnostic]] = lambda *_: (),
 ) -> tuple[Diagnostic, ...]:
-    """Render two sample previews, of which the first has `name` if it is given, and check that they are separate."""
+    """Render two sample previews of a template, and check that they are valid and share no resources.
+
+    `nyl preview up` passes the real preview's `name`, which the first sample then has. `nyl validate` passes
+    `check_inputs`, which checks the first sample's input files. `tree` returns the files of `project`.
+    """
     first_name, second_name = _names_to_render(template, name)
     if target_problem := _target_problem(workspace, project, template, first_name):
         return _about(template, [target_problem])
@@ -140,7 +156,7 @@ def template_problems(
     if template.requires_claims:
         teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
-        # Many correct scripts also run in a declared environment, so only `up` warns about those.
+        # Many correct scripts also run in a declared environment, so only `nyl preview up` warns about such a script.
         is_real_preview = bool(name)
         environments = project.declared.values() if is_real_preview else ()
         also_deployed_in = {unit.name: each.name for each in environments for unit in project.selected(each)}
@@ -150,7 +166,7 @@ def template_problems(
 
 
 def sample_names(template: EnvironmentTemplate) -> list[str]:
-    """Return two names for previews that are only rendered."""
+    """Return two names for previews that are only rendered. They stay within the limit of 63 characters."""
     return [f"{template.name[:50].rstrip('-')}-{suffix}" for suffix in _SAMPLES]
 
 
@@ -169,10 +185,11 @@ def _names_to_render(template: EnvironmentTemplate, name: str | None) -> tuple[s
 def _claim_conflicts(
     workspace: Workspace, project: Project, tree: Callable[[], "SourceTree"], samples: list[Environment]
 ) -> Iterable[Diagnostic]:
+    """Return an error for each unit of the samples that claims the same resource as another unit."""
     declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
     sample_units = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
     conflicts = claim_problems((*declared_units, *sample_units), [sample.name for sample in samples])
-    # Both samples can have the same conflict with a declared environment.
+    # Both samples can have the same conflict with a declared environment. Reading backwards keeps a unit's first one.
     first_by_unit = {conflict.unit: conflict for conflict in reversed(conflicts)}
     return reversed(first_by_unit.values())
 
@@ -180,7 +197,10 @@ def _claim_conflicts(
 def _target_problem(
     workspace: Workspace, project: Project, template: EnvironmentTemplate, name: str
 ) -> Diagnostic | None:
-    """Check that the template's target exists, and that its copy can have the preview's name."""
+    """Check that the DeploymentTarget in the template's `spec.target` exists, and that no target is called `name`.
+
+    Each preview publishes its manifests through a copy of that target, and the copy has the preview's name.
+    """
     target = template.spec.get("target")
     if target is None:
         return None
@@ -218,7 +238,11 @@ def _missing_claims_error(unit: CheckedUnit) -> Diagnostic:
 def _sharing_warnings(
     unclaimed: Iterable[CheckedUnit], second_sample: Mapping[str, CheckedUnit], also_deployed_in: Mapping[str, str]
 ) -> Iterator[Diagnostic]:
-    """Compare each Command with its second sample."""
+    """Warn about each Command without claims whose teardown may destroy resources that others still use.
+
+    That is possible if its teardown is the same in both samples, and does not choose its resources by NYL_ENVIRONMENT.
+    `also_deployed_in` maps a unit's name to a declared environment that has the unit too.
+    """
     for unit in unclaimed:
         if unit.name not in second_sample:
             continue
@@ -227,7 +251,7 @@ def _sharing_warnings(
         if spec["teardown"] != second_spec.get("teardown") or selects_by_environment(spec, second_spec):
             continue
         if unit.name in also_deployed_in:
-            # Different `values` or `env` prove nothing here, because the step may ignore them.
+            # Different `values` or `env` prove nothing here, because the teardown may ignore them.
             yield _sharing_warning(unit, f"removing a preview deletes the resources of {also_deployed_in[unit.name]}")
         elif teardown_inputs(spec) == teardown_inputs(second_spec):
             yield _sharing_warning(unit, "each preview deletes only its own resources")
@@ -245,5 +269,6 @@ def _default_branch_environments(workspace: Workspace) -> tuple[Environment, ...
 
 
 def _default_branch_projects(workspace: Workspace) -> list[Project]:
+    """Return the project at the default branch's tip, without previews. The list is empty if there is no tip."""
     remote = SourceRemote(workspace)
     return [workspace.partial_project_at(tip).with_previews({}) for tip in remote.tips(remote.default_pattern).values()]

@@ -1,7 +1,10 @@
-"""Decide whether a state or tree belongs to the workspace's project.
+"""Decide whether a state, or a tree of published Kubernetes manifests, belongs to the workspace's project.
 
-A project is a directory in a repository. Both can be renamed, so a record with another path or URL is checked against
-the source commit that it was written from.
+Suppose that `shop/nyl.toml` and `blog/nyl.toml` both declare an environment `dev`. They would use the same state, and
+tear down each other's units. A state or tree therefore records its owner: the project's repository and directory.
+
+Both can be renamed. If the recorded URL or path differs from the workspace's, `ProjectOwnership.conflict` uses the
+source commit that the record was written from to distinguish a move from another project.
 """
 
 import posixpath
@@ -30,29 +33,33 @@ class RecordedOwner(Struct, frozen=True):
     commits: tuple[str, ...]
     """The recorded source commits, latest first."""
     in_own_repository: bool
-    """Whether the record is stored with its source, in the workspace's repository."""
+    """Whether the state or tree is stored in its owner's own repository, and that is the workspace's repository."""
     is_declared_by: Callable[[Project], bool]
-    """Whether a project declares the environment or target."""
+    """Whether a project declares the state's Environment, or the tree's DeploymentTarget."""
     is_empty: bool = False
     """Whether nothing was deployed yet."""
 
 
 class Conflict(Struct, frozen=True):
-    """Two different projects, and the fix to use if they are in fact the same."""
+    """The parts of an error such as "The state belongs to `owner`, not to `own`". `own` is the workspace's project."""
 
     owner: str
     own: str
     transfer: str
+    """The fix to use if the two projects are in fact the same."""
 
 
 def project_identity(workspace: Workspace) -> ProjectIdentity:
-    """Return the identity of the workspace's project."""
+    """Return the directory and URL to record. The URL has no credentials, and is omitted if it is relative."""
     url = project_url(workspace.repository)
     return ProjectIdentity(workspace.project_folder, shared_url(url) if url and not is_relative(url) else None)
 
 
 def project_digest(workspace: Workspace) -> str:
-    """Return a digest of the project's repository and directory that is the same in every clone."""
+    """Return a digest of the project's repository and directory that is the same in every clone.
+
+    A plan file records it. The repository is the remote's URL in a normal form, or the Git directory without a remote.
+    """
     return digest([comparable_url(own_place(workspace.repository)), workspace.project_folder])
 
 
@@ -113,13 +120,17 @@ class ProjectOwnership:
             return bool(owner.commits) and self._has_commit(owner.commits[0])
         if not owner.commits or (self._offline and self._workspace.repository.is_shallow):
             return True  # there is no evidence of another repository
+        # Without a recorded URL, any recorded commit identifies the repository.
         return any(commit in previous_urls_or_commits or self._has_commit(commit) for commit in owner.commits)
 
     def _was_moved(self, owner: RecordedOwner) -> bool:
+        """Return whether the owner, which is in another directory of this repository, has become this project."""
         old_path = owner.project.path
         is_listed = self._is_in_previous_paths(old_path)
         if self._still_exists(old_path):
+            # Taking over from an existing project needs an edit in both: `previous_paths` here, and a removal there.
             return is_listed and self._has_dropped_declaration(owner)
+        # An empty state may have no source commit that shows the move, and it has no units to protect.
         if is_listed or owner.is_empty or not owner.commits:
             return True
         return self._was_this_project(old_path, commit=owner.commits[0])
@@ -133,7 +144,7 @@ class ProjectOwnership:
         head = self._workspace.head
         if (self._workspace.root / _config_file(path)).is_file():
             return True
-        # A move that is not committed yet leaves the old directory in HEAD only.
+        # HEAD must have both projects, because a move that is not committed yet leaves the old directory there.
         return head is not None and self._has_both_projects(head, path)
 
     def _has_dropped_declaration(self, owner: RecordedOwner) -> bool:
@@ -142,16 +153,20 @@ class ProjectOwnership:
         return project is not None and not owner.is_declared_by(project)
 
     def _was_this_project(self, path: str, commit: str) -> bool:
+        """Return whether the project that a commit has at `path` is an earlier form of the workspace's project."""
+        # If the commit has both projects, they are separate ones.
         if path not in self.project_paths(commit) or self._has_both_projects(commit, path):
             return False
         old_project = self.project_in(commit, path)
         if old_project is None:
             return False
-        # An unrelated project on another branch also lacks the old directory, but shares no resources with it.
+        # An unrelated project on another branch also lacks the old directory, but shares no unit or Release with it.
+        # An old project without any of them is accepted.
         old_names = _unit_and_release_names(old_project)
         return not old_names or bool(old_names & _unit_and_release_names(self._workspace.worktree))
 
     def _has_both_projects(self, commit: str, path: str) -> bool:
+        """Return whether a commit has a project at `path`, and one in the workspace's project directory."""
         return {path, self._workspace.project_folder} <= set(self.project_paths(commit))
 
     def _has_commit(self, commit: str) -> bool:

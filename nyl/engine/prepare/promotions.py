@@ -1,4 +1,11 @@
-"""Read an environment's source commit and values from its promotion records."""
+"""Read an environment's source commit and values from its promotion records.
+
+A "path" is a PromotionPath resource, such as `dev-to-prod`. `nyl promote` stores one record per path in the state of
+`prod`. The record has a source commit, values such as an image, and a `sequence` that counts the promotions to `prod`.
+
+A reconcile of `prod` calls `recorded_source` to select the commit, and `confirm_promotion` once it has the lease, so
+that a commit never runs with the values of another promotion. `Promotions` then supplies the values to its units.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Self
@@ -23,25 +30,25 @@ from nyl.state.model.snapshot import StateSnapshot
 
 
 class Promotions(Struct, frozen=True):
-    """The records that `fromPromotion` references read, by path."""
+    """The records that the units' `fromPromotion` references read, by the name of their PromotionPath."""
 
     records: Mapping[str, PromotionRecord] = {}
 
     @classmethod
     def of(cls, prepared: PreparedEnvironment, stored: Mapping[str, PromotionRecord]) -> Self:
-        """Prefer the record that selected the source commit, so that the commit and its values stay together."""
+        """Use the `stored` records, but prefer the one that selected the source commit, whose values belong to it."""
         record = prepared.source.promotion
         if record is None:
             return cls(stored)
         records = {**stored, record.path: record}
-        # The commit may predate a rename of the path.
+        # The commit may predate a rename of the path, and its units then refer to the record by the old name.
         environment_at_commit = prepared.rendered.project.environments[prepared.name]
         if path_at_commit := environment_at_commit.source.promotion_path:
             records[path_at_commit] = record
         return cls(records)
 
     def values(self, unit: CheckedUnit) -> dict[str, Any]:
-        """Return a unit's available promoted values, by the pointers of their references."""
+        """Return a unit's available promoted values, by the JSON pointers of their references in its spec."""
         return {
             reference.pointer: self.records[reference.path].values[reference.value].value
             for reference in unit.promotions
@@ -72,13 +79,13 @@ class Promotions(Struct, frozen=True):
 
 
 class AssumedPromotion(Struct, frozen=True):
-    """The state that a path's target would have after a promotion, and the command that records it."""
+    """For `nyl plan --promote`, the state that a promotion would produce, and the command that would record it."""
 
     snapshot: StateSnapshot
     command: CommandLine
     warnings: tuple[Diagnostic, ...]
     value_shipments: tuple[Shipment, ...] = ()
-    """The commits of the values, if the path promotes nothing else."""
+    """If the path promotes values but no source commit, the commits between the previous values and the new ones."""
 
 
 class PromotionChangedError(NylError):
@@ -104,19 +111,21 @@ def earlier_stages(project: Project, environment: Environment) -> list[Environme
 
 
 def recorded_source(states: States, environment: Environment, *, required: bool) -> Source:
-    """Select the commit of the record that `spec.source` names. Raises NYL-PROMOTION-MISSING and read errors.
+    """Return the commit that was last promoted through the path in `spec.source`. Raises the state's read errors.
 
-    Unless a record is `required`, the commit of the last reconcile replaces a missing one, or else HEAD.
+    If there was no promotion and one is `required`, raise NYL-PROMOTION-MISSING. If none is required, fall back to the
+    commit of the last reconcile, and then to HEAD.
     """
     workspace = states.workspace
     store = states.store(environment)
-    path = environment.source.promotion_path or ""
+    path = environment.source.promotion_path or ""  # Callers pass only an environment that has a path.
     path_error = next(source_errors(workspace.worktree, environment), None)
     if path_error is not None:
         raise path_error
     try:
         snapshot = store.read(cached=True)
     except NylError as error:
+        # HEAD also stands in if the state is unreadable, but not if its remote is unavailable.
         if required or workspace.head is None or error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
             raise
         return Source(workspace.head)  # The caller's own read of the state reports the error.
@@ -140,7 +149,10 @@ def _last_reconciled(snapshot: StateSnapshot) -> str | None:
 
 
 def confirm_promotion(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> None:
-    """Raise PromotionChangedError unless the leased state has the record that selected the source commit."""
+    """Raise PromotionChangedError if the record that selected the source commit has been replaced.
+
+    `snapshot` is the state as read under the lease. A run whose commit does not come from a promotion is not checked.
+    """
     path = prepared.environment.source.promotion_path
     source = prepared.source
     uses_source_or_worktree_option = bool(source.override or source.snapshot)
@@ -157,7 +169,10 @@ def confirm_promotion(prepared: PreparedEnvironment, snapshot: StateSnapshot) ->
 
 
 def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> int | None:
-    """Return the newest sequence that a reconcile applies, or None if it overrides the promoted commit."""
+    """Return the sequence of the newest promotion that this reconcile will apply.
+
+    The result is None if there is no promotion, or if the run deploys another commit than the promoted one.
+    """
     if prepared.environment.source.promotion_path is not None and prepared.source.promotion is None:
         return None
     return max((record.sequence for record in snapshot.promotions.values()), default=None)

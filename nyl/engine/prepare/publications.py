@@ -1,4 +1,11 @@
-"""Open what a deployment target needs: its publication branch, and a render session for its source."""
+"""Open the two inputs for rendering a DeploymentTarget: the project's files, and the manifests published so far.
+
+A DeploymentTarget renders Kubernetes Releases into a "tree" of manifests. Its `spec.publication` names the Git branch
+and directory to which the tree is published, such as `prod/` on the branch `deploy`.
+
+`open_publication`, `peek_publication` and `LazyPublication` read that tree. `worktree_session` and `commit_session`
+return a `RenderSession`, which bundles the project's files with the caches and secrets that rendering needs.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -51,7 +58,8 @@ class LazyPublication:
 def open_publication(workspace: Workspace, publication: Publication, *, offline: bool) -> PublishedFolder:
     """Fetch a target's published tree, or read the cached one if `offline`.
 
-    Raises NYL-REMOTE-UNAVAILABLE, or NYL-URL-REFUSED for a rejected URL or a state branch.
+    Raises NYL-REMOTE-UNAVAILABLE. Raises NYL-URL-REFUSED for a rejected URL, or for a branch that stores nyl's state
+    and must therefore not receive manifests.
     """
     environments = workspace.worktree.environments.values()
     state_branches = StateBranches.of(environments, workspace.repository)
@@ -79,27 +87,35 @@ def open_publication(workspace: Workspace, publication: Publication, *, offline:
 
 
 def peek_publication(workspace: Workspace, publication: Publication) -> PublishedFolder | None:
-    """Return a target's published tree for reading only, or None if its branch cannot be fetched quickly."""
+    """Return a target's published tree for a caller that can do without it, such as to reuse rendered files.
+
+    The result is None with --local, or if the branch cannot be fetched quickly.
+    """
     if workspace.is_local:
         return None
+    # An empty URL stands for the project's own repository.
     url = publication.repository.pushed_to if publication.repository else ""
     ref = full_ref(publication.revision)
     branch = workspace.optional_fetches.branch(url, ref, partial(_fetch_until, workspace, url, ref))
     if branch is None:
         return None
     reader = ObjectReader(branch.refs.repository) if url else workspace.objects
+    # With `is_cached`, the tree does not fetch the branch's earlier commits.
     return PublishedFolder(BranchPlace(branch.refs, ref, publication.prefix), reader, branch.commit, is_cached=True)
 
 
 def open_carry_files(workspace: Workspace) -> CarryFiles:
-    """Open the working tree's carry files, which all sessions of an invocation share."""
+    """Open the working tree's carry files, which all sessions of an invocation share.
+
+    A "carry file" is an untracked file, such as a build's result, that a target publishes with `carryFileFromWorktree`.
+    """
     return CarryFiles(workspace.repository, workspace.root, workspace.project_folder)
 
 
 def worktree_session(workspace: Workspace, options: RenderOptions, carry_files: CarryFiles) -> RenderSession:
-    """Open a session for the working tree, including uncommitted changes.
+    """Open a session for the working tree, including uncommitted changes. Raises NylError for an invalid project.
 
-    The session's commit is HEAD if the only changes are untracked carry files. Raises NylError for an invalid project.
+    The session's commit, which a rendered tree records as its source, is HEAD. It is None if the working tree is dirty.
     """
     tree, changes = _whole_worktree(workspace)
     project = workspace.project_of(tree)
@@ -121,14 +137,15 @@ def _publication_remote(workspace: Workspace, publication: Publication, *, offli
 
 
 def _fetch_until(workspace: Workspace, url: str, ref: str, deadline: float) -> FetchedBranch:
+    """Fetch a branch like `open_publication`, but give up at the `deadline` that `optional_fetches` passes."""
     time_limited = workspace.repository.with_deadline(deadline)
     refs: RefStore
     if url:
         refs = mirror(time_limited, workspace.cache_folder, url)
     elif name := checked_remote_name(workspace.repository):
-        refs = Remote(time_limited, name)
+        refs = Remote(time_limited, name)  # `own_remote` would return the same remote without the deadline.
     else:
-        refs = own_remote(workspace)
+        refs = own_remote(workspace)  # There is no remote, so the branch is read from the clone.
     return FetchedBranch(refs, BranchPlace(refs, ref, "").fetch_head())
 
 
@@ -165,6 +182,7 @@ def _session(
 
 
 def _is_dirty(session: RenderSession, changes: Mapping[str, Changed]) -> bool:
+    """Return whether the working tree has changes other than untracked carry files and untracked rendered output."""
     if not changes:
         return False
     carried = set[str]()

@@ -1,7 +1,16 @@
 """Match the names in a commit with the records of a state, although units and environments have since been renamed.
 
-Readers of a producer, the guard of its teardown and the check of a forward-only unit all use this lookup, so they agree
-on which unit a name refers to.
+Suppose that an environment has deployed these commits, and that another one still runs A and reads an output of `net`:
+
+    A    declares `net`
+    B    renames `net` to `lan`
+    C    declares `lan`, and a new unit `net`
+
+The state stores the first unit under its "current name" `lan`, with the former name `net`. For A,
+`RecordedNames.find("net", ...)` therefore returns `lan`. For C, it returns `net`.
+
+This lookup is used to read a producer's outputs, to protect a producer from teardown, and to check a unit with
+`forwardOnly`, so all three agree on which unit a name refers to.
 """
 
 from collections.abc import Collection, Container, Mapping
@@ -20,9 +29,9 @@ from nyl.state.model.snapshot import StateSnapshot, environment_names, former_na
 
 
 def name_among(document: DesiredUnit, declared: Container[str]) -> str | None:
-    """Return the name under which a commit declares a recorded unit.
+    """Return the newest of a recorded unit's names that a commit has `declared`, or None if it has none of them.
 
-    If it declares several of the unit's names, the older ones have been given to other units.
+    If the commit declares older names too, they have been given to other units.
     """
     newest_first = (document.unit.name, *reversed(former_names(document)))
     return next((name for name in newest_first if name in declared), None)
@@ -38,7 +47,7 @@ class RecordedNames:
         self._versions = UnitVersions(workspace, state.environment, self.environment_names) if workspace else None
 
     def declared_at(self, commit: str) -> Mapping[str, RenderedUnit]:
-        """Return the environment's units in a commit, or none if the commit cannot be read."""
+        """Return the environment's units in a commit. The result is empty for an unreadable commit or no workspace."""
         if self._workspace is None or self._versions is None:
             return {}
         with suppress(NylError):
@@ -55,35 +64,46 @@ class RecordedNames:
         return self._versions.version(before, document.source_commit) == self._versions.version(after, commit)
 
     def find(self, name: str, source: Source) -> str | None:
-        """Return the stored name of the unit that a source commit calls `name`, or None if no record has that name."""
+        """Return the current name of the unit that a source commit calls `name`, or None if the state lacks it."""
         is_current_name = name in self.state.desired
         for renamed in self._by_former_name.get(name, ()):
             name_in_source = name_among(renamed, self.declared_at(source.commit))
+            # As in C, the source may know the renamed unit under a newer name, and so mean another unit.
             if name_in_source != name:
                 continue
+            # A commit after C that removes `lan` declares the same names as A. Only its history shows that it means
+            # the new `net`.
             if is_current_name and self._contains_rename(source, renamed, name):
                 continue
             return renamed.unit.name
         return name if is_current_name else None
 
     def name_of(self, uid: str | None) -> str | None:
-        """Return the stored name of an incarnation, or None if this state does not record it."""
+        """Return the current name of an incarnation, or None if this state does not record it."""
         return self._names_by_uid.get(uid)
 
     def used_as(self, producer: Producer, commits: Collection[str]) -> set[str]:
-        """Return the stored names of the units that a consumer may use, if it was deployed from one of `commits`."""
+        """Return the current names of the units that may be the `producer` that a consumer has recorded.
+
+        The consumer was deployed from one of `commits`. A name that this state does not know is returned unchanged.
+        """
         if producer.uid in self._names_by_uid:
             return {self._names_by_uid[producer.uid]}
+        # Only a reference such as `fromUnit` records a uid. Without a known uid, the names have to decide.
         if producer.environment not in self.environment_names:
             return set()
         if producer.unit not in self.state.desired:
             new_names = {renamed.unit.name for renamed in self._by_former_name.get(producer.unit, ())}
             return new_names or {producer.unit}
+        # A unit has that name today, but the consumer's commit may mean an earlier one.
         return {self.find(producer.unit, Source(commit)) or producer.unit for commit in commits}
 
     def _contains_rename(self, source: Source, document: DesiredUnit, old_name: str) -> bool:
-        """Return whether a source lacks a unit's later name because it removed the unit after the rename."""
-        assert self._workspace is not None
+        """Return whether the source descends from a commit that declares the unit under another name than `old_name`.
+
+        Only two commits are tried: those that the state records for the unit and for its environment.
+        """
+        assert self._workspace is not None  # The caller has found the unit in a commit, which takes a workspace.
         refs = SourceRemote(self._workspace).refs
         environment = self.state.environment_record
         recorded_commits = (document.source_commit, environment.source_commit if environment else None)
@@ -100,8 +120,9 @@ class RecordedNames:
 
     @cached_property
     def _by_former_name(self) -> Mapping[str, list[DesiredUnit]]:
-        """Former name -> the units that had it, in the order of their creation, by which uids sort."""
+        """The units that had each former name, oldest first. Their uids sort by creation time."""
         renamed: dict[str, list[DesiredUnit]] = {}
+        # A unit without a uid has never run, or was torn down.
         incarnations = [document for document in self.state.desired.values() if document.unit.uid]
         for document in sorted(incarnations, key=lambda document: document.unit.uid or ""):
             for name in former_names(document):

@@ -1,8 +1,14 @@
 """Load recorded units for teardown, verification and inspection.
 
-A recorded unit's templates are not rendered: its spec comes from the desired document, and its files from the recorded
-commits. If a rewritten history no longer has such a commit, one with the same inputs replaces it, except
-in a script's teardown.
+Suppose that `cache` was deployed from commit A, and commit B deletes it. Its teardown needs the spec and files of A.
+`RecordedUnits.read` takes the spec from the unit's desired document, without rendering templates, and the files from
+the recorded commits. Those are identified by a "pointer":
+
+    MAIN         the source commit, which has the project
+    "/source"    the commit of a source field: a part of the spec that names a path, possibly in another repository
+
+If a rewritten history no longer has a recorded commit, a "substitute" with the same input files replaces it. A script's
+teardown accepts no substitute for its source commit.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -40,7 +46,7 @@ if TYPE_CHECKING:
 
 
 class CurrentDirectory(Struct, frozen=True):
-    """A leaving unit's directory in a current commit."""
+    """A Terragrunt unit's directory in a present-day commit, whose `exclude` block can forbid the unit's teardown."""
 
     path: str
     """The value of `source.path`."""
@@ -54,28 +60,30 @@ class RecordedUnit(Struct, frozen=True):
     document: DesiredUnit
     unit: CheckedUnit
     place: UnitCheckouts
+    """The checkouts in which its driver runs. `removal/teardowns.py` sets the remaining fields."""
     is_partly_removed: bool = False
     """Whether an earlier teardown is known to have started its destructive step."""
     current: tuple[CurrentDirectory, ...] = ()
-    """For the teardown of a Terragrunt unit, its directory in the current commits that still have it."""
+    """For the teardown of a Terragrunt unit, its directory in the present-day commits that still have it."""
 
 
 class RecordedUnits(Struct, dict=True):
-    """Loads one environment's recorded units. `source` overrides their recorded source commits.
+    """Loads one environment's recorded units. `source` is the --source revision, which replaces their source commits.
 
-    `state_repository` contains the fetched state, whose history includes worktree snapshots.
+    `state_repository` contains the fetched state, whose history includes worktree snapshots. In this class, a URL of
+    None stands for the project's repository.
     """
 
     workspace: Workspace
     environment: str
     state_repository: Repository
     source: str | None = None
-    _remotes: dict[str | None, SourceRemote] = {}
-    _contents: dict[tuple[str | None, str], Content] = {}
-    _substitutes: dict[tuple[str, str, str], Content] = {}
+    _remotes: dict[str | None, SourceRemote] = {}  # by URL
+    _contents: dict[tuple[str | None, str], Content] = {}  # by URL and commit
+    _substitutes: dict[tuple[str, str, str], Content] = {}  # by unit name, pointer and missing commit
     _source_commit: str | None = None
-    _readers: dict[object, ObjectReader] = {}
-    _edges: "dict[str, ResourceEdges]" = {}
+    _readers: dict[object, ObjectReader] = {}  # by repository
+    _edges: "dict[str, ResourceEdges]" = {}  # by commit: which units read the resources of which others
 
     def read(self, documents: Iterable[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Return each unit, or the error that prevents loading it.
@@ -128,6 +136,7 @@ class RecordedUnits(Struct, dict=True):
 
     def _read(self, document: DesiredUnit) -> RecordedUnit:
         unit = self._checked(document)
+        # `afterwards` leaves out the inputs that only an execution needs.
         inputs = declared_inputs(unit).afterwards
         contents = UnitContents(unit, inputs, self._unit_contents(document, inputs), document.inputs.sources)
         files_by_unit = self._input_reader.read([contents])
@@ -138,6 +147,10 @@ class RecordedUnits(Struct, dict=True):
         return RecordedUnit(document, unit, plan_checkouts(contents, files_by_unit[unit.name]))
 
     def _sensitive_output_names(self, document: DesiredUnit) -> tuple[str, ...]:
+        """Return the names of the sensitive outputs in the other Terraform states that a unit reads.
+
+        Their values must be hidden, but `terraform_remote_state` drops the marks, so the producers' files are read.
+        """
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
@@ -152,6 +165,7 @@ class RecordedUnits(Struct, dict=True):
         return tuple(names)
 
     def _unit_contents(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
+        """Return the files of the source commit and of each source field, by pointer."""
         project_content = self._project_content(document)
         if inputs.needs_checkout:
             self.workspace.check_project_at(project_content.commit)
@@ -164,11 +178,13 @@ class RecordedUnits(Struct, dict=True):
         return contents
 
     def _project_content(self, document: DesiredUnit) -> Content:
+        """Return the files of --source, or else those of the unit's recorded source commit or its substitute."""
         override = self.source_commit
         if override is not None:
             return self._content(None, override)
         commit = document.source_commit
         state = self.state_repository
+        # A --worktree snapshot arrives with the state, which may be in another repository. Copy it from there.
         if self.workspace.objects.resolve(commit) is None and state.resolve(commit) is not None:
             hand_over(commit, state, self.workspace.repository)
         if document.unit.kind == SCRIPT_KIND and document.deletion is not None:
@@ -198,6 +214,7 @@ class RecordedUnits(Struct, dict=True):
         return self._substitutes.setdefault(key, substitute)
 
     def _project_substitutes(self, document: DesiredUnit) -> Iterator[Content]:
+        """Yield the commits that the environment may run from, and that have the unit's recorded spec and files."""
         for commit in self._versions.commits_with_spec(document):
             content = self._content(None, commit)
             fields = declared_inputs(self._checked(document)).sources
@@ -209,6 +226,7 @@ class RecordedUnits(Struct, dict=True):
     def _field_substitutes(
         self, document: DesiredUnit, field: SourceField, project_content: Content
     ) -> Iterator[Content]:
+        """Yield the recent commits of a field's revision that have its recorded files. Without one, yield none."""
         if field.revision is None:
             return
         url = document.inputs.sources[field.pointer].repository
@@ -221,7 +239,7 @@ class RecordedUnits(Struct, dict=True):
     def _has_recorded_files(
         self, document: DesiredUnit, contents: Mapping[str, Content], pointers: Collection[str]
     ) -> bool:
-        """Return whether a unit's globs select its recorded files in these of its sources."""
+        """Return whether a unit's globs select its recorded files in the `contents` of these pointers."""
         unit = self._checked(document)
         declared = declared_inputs(unit)
         inputs = replace(declared, files=tuple(files for files in declared.files if files.source in pointers))
@@ -237,7 +255,7 @@ class RecordedUnits(Struct, dict=True):
     def _content(self, url: str | None, commit: str) -> Content:
         if (url, commit) not in self._contents:
             remote = self._remote(url)
-            remote.revision(commit)
+            remote.revision(commit)  # fetches the commit, or raises NYL-SOURCE-MISSING
             self._readers[self.workspace.repository] = self.workspace.objects
             self._readers[remote.repository] = remote.objects
             self._contents[url, commit] = remote.content(commit)
@@ -275,7 +293,8 @@ def _is_in_source_commit(document: DesiredUnit, field: SourceField) -> bool:
 
 
 def _has_same_files(recorded: InputRecord, found: InputRecord, pointers: Collection[str]) -> bool:
-    """Compare the files of some sources. Earlier releases did not mark the unused ones."""
+    """Compare the files of these pointers, except those that the unit does not read."""
+    # Earlier releases did not mark such files as `unused`, so a mark in either record counts.
     unused = {(file.source, file.path) for file in (*recorded.files, *found.files) if file.unused}
 
     def used_files(inputs: InputRecord) -> set[tuple[object, ...]]:

@@ -1,4 +1,20 @@
-"""Resolve and fetch source commits from the project's repository or another one."""
+"""Resolve and fetch source commits from the project's repository or another one.
+
+For example, `SourceRemote(workspace).revision("main")` fetches the remote's `main` and returns its commit.
+
+Every fetch costs a round trip, so a command first lists the refs that it will need with `watch`. The next fetch from
+the project's remote, such as that of a state, then brings them too. `workspace.watched_refs` keeps the list and the
+results for all instances. Choose a method by how recent a ref's tip must be:
+
+    known_tips      the tips that the clone has from earlier commands; does not fetch
+    presumed_tips   the same, but may guess which branch is the default
+    fetched_tips    the tips that this command has fetched so far; does not fetch
+    tips            fetches a ref, unless this command already has
+    current_tips    fetches a ref again, unless it is known to be as recent as a given state
+    matching_tips   lists the remote's refs that match globs, without fetching their commits
+
+A "pattern" is a full ref, a glob such as `refs/heads/release/*`, or `HEAD` for the remote's default branch.
+"""
 
 import re
 import shlex
@@ -38,8 +54,8 @@ _USUAL_DEFAULTS = ("main", "master", "trunk", "develop")
 _BRANCH_VARIABLES = ("CI_COMMIT_BRANCH", "BUILDKITE_BRANCH", "BUILD_SOURCEBRANCH", "BRANCH_NAME")
 """The branch of a detached checkout in GitLab, Buildkite, Azure Pipelines and Jenkins."""
 _ABBREVIATED_ID = re.compile("[0-9a-f]{7,}")
-_ANCESTRY = re.compile(r"([^~^]+)([~^].*)")
-_LOCAL_EXPRESSION = re.compile(r"@\Z|.*@\{|:/")
+_ANCESTRY = re.compile(r"([^~^]+)([~^].*)")  # splits `main~2` into `main` and `~2`
+_LOCAL_EXPRESSION = re.compile(r"@\Z|.*@\{|:/")  # `@`, `main@{1}` or `:/text`
 
 
 def own_remote(workspace: Workspace) -> Remote | EmbeddedRemote:
@@ -53,8 +69,12 @@ def own_remote(workspace: Workspace) -> Remote | EmbeddedRemote:
 class SourceRemote:
     """Resolves a repository's revisions and fetches missing commits.
 
-    Without a URL, it uses the project's remote, or the local repository if there is none. A --local run uses only
-    revisions that are already fetched.
+    The attribute `refs` is the object that lists and fetches the repository's refs. Its class depends on the case:
+
+        Remote              another repository, at `url`, which is fetched into a mirror
+          WatchingRemote    the project's remote, whose fetches include the watched refs
+        EmbeddedRemote      the project's own clone, if it has no remote
+          Offline           with --local, the refs that are already fetched from either kind of remote
     """
 
     def __init__(self, workspace: Workspace, url: str | None = None) -> None:
@@ -95,7 +115,7 @@ class SourceRemote:
 
     @property
     def is_embedded(self) -> bool:
-        """Whether local branches are authoritative because there is no remote."""
+        """Whether only local refs are read, because there is no remote or the command has --local."""
         return isinstance(self.refs, EmbeddedRemote)
 
     @cached_property
@@ -122,8 +142,8 @@ class SourceRemote:
         return self.attached_branch or next(on_remote, None)
 
     def is_branch_tip(self, commit: str, as_of: str | None) -> bool:
-        """Check whether a branch points to the commit. Offline, the known tips may be as outdated as the commit."""
-        if self._workspace.is_local:
+        """Check whether one of the remote's branches points to the commit. `current_tips` explains `as_of`."""
+        if self._workspace.is_local:  # Offline, the known tips may be as outdated as the commit.
             return False
         is_default = commit in self.current_tips(self.default_pattern, as_of=as_of)
         return is_default or commit in self.refs.list(f"{_BRANCHES}*").values()
@@ -154,7 +174,7 @@ class SourceRemote:
                 wanted.update(self._candidate_refs(revision))
 
     def tips(self, *refs: str) -> dict[str, str]:
-        """Fetch refs without history. Those that this invocation has already fetched are not fetched again."""
+        """Return the tip of each ref that exists, by ref. A command fetches each ref once, without its history."""
         if isinstance(self.refs, WatchingRemote):
             self._fetch_with_watched(refs)
             fetched = self._workspace.watched_refs.fetched
@@ -165,14 +185,14 @@ class SourceRemote:
         return {ref: tip for ref in refs if (tip := fetched[ref])}
 
     def revision_ref(self, revision: str) -> str:
-        """Return a revision's full ref: the branch, unless only a tag has that name."""
+        """Fetch a revision and return its full ref: the branch, unless only a tag has that name."""
         candidates = self._candidate_refs(revision)
         self.watch(candidates)
         existing = (ref for ref in candidates if self.tips(ref))
         return next(existing, candidates[0])
 
     def known_tips(self, patterns: Sequence[str]) -> list[str]:
-        """Return the locally known tips of the given refs without contacting the remote."""
+        """Return the tips that the project's clone has for these refs, without fetching. Globs are skipped."""
         if not self.is_project:
             return []
         named = [ref for ref in patterns if "*" not in ref]
@@ -185,6 +205,7 @@ class SourceRemote:
             for ref in named
             if ref.startswith(_BRANCHES) or ref == _DEFAULT_BRANCH
         ]
+        # nyl's own fetches write to private refs, and do not update the remote-tracking ones.
         private_copies = [self.refs.kept_ref(ref) for ref in named]
         return [commit for ref in tracking_refs + private_copies if (commit := self.objects.resolve(ref))]
 
@@ -192,17 +213,20 @@ class SourceRemote:
         """Check whether a force push removed a commit, or one that it is based on, from the refs in `tips`."""
         if not isinstance(self.refs, WatchingRemote):
             return False
+        # The reflogs of the remote-tracking branches show which part of the commit's history the remote once had.
         once_on_remote = set[str]()
         for ref in tips:
             branch = self.spelled(ref)
             if tracking_ref := self.refs.tracking_ref(branch):
                 once_on_remote.update(last_shared_commits(self.repository, commit, tracking_ref))
+        # The search returns None if the history is unavailable, which does not count as dropped.
         return any(search_history(self.refs, ancestor, tips.values()) is False for ancestor in once_on_remote)
 
     def presumed_tips(self, patterns: Sequence[str]) -> list[str]:
-        """Return `known_tips`, or the likely default branch's if the command will confirm it.
+        """Return `known_tips`. If there are none, guess that the default branch has a usual name, such as `main`.
 
-        CI checkouts do not record the default branch, and querying it takes a round trip.
+        CI checkouts do not record the default branch, and querying it takes a round trip. Only a shallow clone guesses,
+        and only in a command that checks its source commits again before it runs a unit; see `confirm_later`.
         """
         tips = self.known_tips(patterns)
         may_guess = self._workspace.watched_refs.confirms_sources and self.repository.is_shallow
@@ -212,7 +236,11 @@ class SourceRemote:
         return tips
 
     def confirm_later(self, environment: str, commit: str, revisions: Sequence[str], patterns: Sequence[str]) -> None:
-        """Record a commit that was accepted by `presumed_tips`, and add those refs to the next fetch."""
+        """Note that only `presumed_tips` show a commit to be reachable, so that `confirm_reachable` checks it again.
+
+        `patterns` are all refs that may contain the commit, which are added to the next fetch. `revisions` are the
+        names among them that count in addition to the environment's protected refs.
+        """
         if not self.is_embedded:
             self._workspace.unconfirmed.setdefault(environment, set()).add((commit, tuple(revisions)))
             self.watch(patterns)
@@ -225,13 +253,13 @@ class SourceRemote:
         return search_refs(self.refs, commit, named, globs, list_refs)
 
     def fetched_tips(self, patterns: Sequence[str]) -> list[str]:
-        """Return the commits of those refs of the project's remote that this invocation has fetched."""
+        """Return the tips of those refs that this command has already fetched from the project's remote."""
         return [commit for ref in patterns if (commit := self._workspace.watched_refs.fetched.get(ref))]
 
     def current_tips(self, *refs: str, as_of: str | None = None) -> list[str]:
-        """Return the commits of these refs, fetched now. Offline, every commit at which one of them is known.
+        """Fetch these refs again and return their commits. With `is_embedded`, return their `known_tips` instead.
 
-        Refs that were fetched together with the state commit `as_of` are not fetched again.
+        `as_of` is a commit of nyl's state. The fetch is skipped if every ref was fetched with or after that commit.
         """
         fetched_with = self._workspace.watched_refs.fetched_with
         if self.is_embedded:
@@ -249,7 +277,7 @@ class SourceRemote:
         return sorted({ref for listing in listings for ref, tip in listing.items() if tip == commit})
 
     def revision_tips(self, revision: str, as_of: str | None = None) -> list[str]:
-        """Return the current tips of the branch and the tag with this name. An ID or expression has none."""
+        """Return the `current_tips` of the branch and the tag with this name. An ID or expression has none."""
         if _is_commit_id(revision) or _ANCESTRY.fullmatch(revision) or _LOCAL_EXPRESSION.match(revision):
             return []
         return self.current_tips(*self._candidate_refs(revision), as_of=as_of)
@@ -271,7 +299,10 @@ class SourceRemote:
         return fetch_commit(self.repository, self.refs, commit)
 
     def revision(self, revision: str) -> str:
-        """Resolve a remote branch or tag, or any other Git revision. Raises NYL-SOURCE-MISSING."""
+        """Return the commit of a Git revision, and fetch it if necessary. Raises NYL-SOURCE-MISSING.
+
+        A name is looked up among the remote's branches and tags first, and then in the project's clone.
+        """
         if _LOCAL_EXPRESSION.match(revision):
             return self._evaluate(revision, revision)
         if relative := _ANCESTRY.fullmatch(revision):
@@ -288,7 +319,8 @@ class SourceRemote:
         return local
 
     def pinned(self, commit: str, revision: str) -> str:
-        """Return a pinned commit, fetching it if necessary. Raises NYL-SOURCE-MISSING."""
+        """Fetch and return the commit at which a branch or tag is pinned. Raises NYL-SOURCE-MISSING."""
+        # A pin is usually a few commits behind the checkout, and one fetch then connects it to its branch.
         fetch_nearby(self.refs, commit, self.known_tips(self._candidate_refs(revision)))
         if self.objects.resolve(commit) is None:
             self.tips(self.revision_ref(revision))
@@ -296,9 +328,10 @@ class SourceRemote:
 
     @property
     def default_pattern(self) -> str:
-        """The ref pattern for the default branch: HEAD, which the remote resolves.
+        """The pattern for the default branch: `HEAD`, which the remote resolves.
 
-        Without a remote, it is the first of init.defaultBranch, `main` and the current branch that exists.
+        With `is_embedded`, it is a full ref. With --local, the default branch that `git clone` recorded comes first.
+        Otherwise, it is the first of init.defaultBranch, `main` and the current branch that exists.
         """
         if not self.is_embedded:
             return _DEFAULT_BRANCH
@@ -314,12 +347,13 @@ class SourceRemote:
         return branch
 
     def spelled(self, pattern: str) -> str:
-        """Format a pattern for messages, replacing HEAD with the default branch's name."""
+        """Return a pattern with `HEAD` replaced by the default branch's full ref, or by a note that there is none."""
         if pattern != _DEFAULT_BRANCH:
             return pattern
         return self.refs.default_branch() or f"{pattern}, which does not point to a branch"
 
     def _fetch_with_watched(self, refs: Sequence[str]) -> None:
+        """Fetch these refs and the watched ones together, except those that this command has already fetched."""
         if not isinstance(self.refs, WatchingRemote):
             return
         self.watch(refs)
@@ -328,12 +362,14 @@ class SourceRemote:
             self.refs.fetch_tips(sorted(not_fetched))
 
     def _keep_for_offline_use(self, ref: str, commit: str) -> None:
+        """Write the ref's commit to the private ref in which a later --local run looks for it."""
         if isinstance(self.refs, WatchingRemote):
             private_copy = self.refs.kept_ref(ref)
             if commit != self.objects.resolve(private_copy):
                 self.repository.git("update-ref", private_copy, commit)
 
     def _ancestor(self, commit: str, suffix: str, revision: str) -> str:
+        """Apply a suffix such as `~2`. In a shallow clone, `deepening` fetches more history after each failure."""
         for _ in deepening(self.refs, commit):
             with suppress(NylError):
                 return self._evaluate(commit + suffix, revision)
@@ -346,13 +382,14 @@ class SourceRemote:
         return (_BRANCHES + revision, _TAGS + revision)
 
     def _local_revision(self, revision: str) -> str | None:
-        """Only a full ID can be fetched, so a shallow clone searches for an abbreviated one, nearest commits first."""
+        """Resolve a revision that the remote has no ref for, such as a local branch or an abbreviated commit ID."""
         commit = self.objects.resolve(revision)
         may_be_unfetched = not commit and _ABBREVIATED_ID.fullmatch(revision) and self.repository.is_shallow
         if not may_be_unfetched:
             return commit
         if not isinstance(self.refs, Remote) or self._workspace.is_local or self._workspace.head is None:
             return None
+        # Only a full ID can be fetched. Search the history of HEAD first, and then that of all branches and tags.
         for _ in deepening(self.refs, self._workspace.head):
             if commit := self.repository.resolve(revision):
                 return commit
@@ -360,6 +397,7 @@ class SourceRemote:
         return self.repository.resolve(revision)
 
     def _evaluate(self, expression: str, revision: str) -> str:
+        """Return the commit of a Git expression. `revision` is the user's spelling, for the error."""
         # Not through the object reader: Git exits on expressions such as `@{upstream}` without an upstream.
         result = self.repository.git("rev-parse", "--verify", "--quiet", "--end-of-options", expression)
         commit = self.objects.resolve(result.stdout.decode().strip())

@@ -6,6 +6,10 @@ rollback. An outdated checkout would therefore deploy replaced secrets with a ne
 A run stops if the source commit or the deployed units have a newer value of a secret that it uses. If the checkout is
 only behind a rotation that is not deployed yet, the run warns. Newer values are searched for in the source commit, on
 the checkout's branch and on the default branch.
+
+For example, a colleague rotates `db.password` on `main`, and this clone has not pulled. `check_source` stops a run that
+deploys that commit, `check_deployed` stops one if a unit already has the new password, and otherwise
+`upstream_warnings` warns. No value is decrypted: `SopsFile.versions` returns an ID for each key's value.
 """
 
 import os
@@ -41,6 +45,7 @@ class _MissingChanges(Struct, frozen=True):
 
     keys: frozenset[str] = frozenset()
     is_checkout_behind: bool = False
+    """Whether the checked-out commit is an ancestor of that commit. It is determined only if their secrets differ."""
 
 
 class SecretsFile:
@@ -56,7 +61,7 @@ class SecretsFile:
 
     @cached_property
     def current(self) -> SopsFile:
-        """The version that units receive."""
+        """The file that units receive: the working tree's, or the proposed commit's."""
         if self._proposed:
             return self.at(self._proposed)
         try:
@@ -65,7 +70,7 @@ class SecretsFile:
             return SopsFile()  # A unit that needs the file reports the error.
 
     def at(self, commit: str) -> SopsFile:
-        """Return a commit's version, which is empty if the clone lacks the commit or the commit lacks the file."""
+        """Return a commit's file, which is empty if the clone lacks the commit or the commit lacks the file."""
         if commit not in self._files:
             self._files[commit] = self._read(commit)
         return self._files[commit]
@@ -79,10 +84,12 @@ class SecretsFile:
 
     def check_source(self, source: Source, keys: Collection[str]) -> None:
         """Raise NYL-SECRET-OUTDATED if the source commit has changes to these keys that the checkout lacks."""
+        # `source.tip` is the source commit, or the commit that a --worktree snapshot is based on.
         if self._compare_with_checkout(source.tip).keys.isdisjoint(keys):
             return
         commit = source.tip[:12]
         fix = f"run `git merge {commit}` or check out that commit, and try again"
+        # If a branch contains the source commit, advise taking the secrets from that branch instead.
         for tip in self._ref_by_tip:
             if is_ancestor(self._workspace.repository, source.tip, [tip]):
                 fix = self._update_step(tip, may_pull=self._is_own_branch(tip) or self._is_detached_behind(tip))
@@ -103,7 +110,11 @@ class SecretsFile:
                     raise self._outdated(branch, f"and unit {document.unit.name} last ran with another {key}", fix)
 
     def merged_keys(self, source: Source, keys: Collection[str]) -> set[str]:
-        """Return the keys whose value is in the source commit or on the default branch, and has no newer one."""
+        """Return the keys whose value in `current` is merged, so that `secrets.redeploy` may deploy it.
+
+        A value is merged if the source commit, the proposed commit or the default branch has it, and it is not among
+        the `replaced_keys`.
+        """
         commits = [source.tip]
         if self._proposed:
             commits.append(self._proposed)
@@ -117,7 +128,7 @@ class SecretsFile:
         return merged - self.replaced_keys(source)
 
     def replaced_keys(self, source: Source) -> frozenset[str]:
-        """Return the keys that have a newer value upstream or in the source commit."""
+        """Return the keys with a newer value in the source commit, on the checkout's branch or on the default one."""
         in_source = self._compare_with_checkout(source.tip).keys
         return in_source.union(*(missing.keys for missing in self._missing_by_tip.values()))
 
@@ -133,7 +144,7 @@ class SecretsFile:
         return []
 
     def uncommitted_warnings(self) -> Iterator[Diagnostic]:
-        """Warn if the file has uncommitted changes, which units receive although they receive no other ones."""
+        """Warn if the file has uncommitted changes. Unlike changes to other files, these reach the units."""
         if self._has_uncommitted_changes():
             yield Diagnostic(
                 Code.SECRET_UNCOMMITTED,
@@ -148,8 +159,10 @@ class SecretsFile:
         return path is not None and bool(worktree_changes(self._workspace.repository, path))
 
     def _tip_that_rotated(self, key: str, deployed_id: str) -> str | None:
+        """Return a branch tip which shows that the checkout's value of a key is the outdated one, if there is any."""
         for tip, missing in self._missing_by_tip.items():
-            # A release branch may keep other secrets than the default branch.
+            # A release branch may keep other secrets than the default branch, so a tip that has diverged counts only if
+            # it has the deployed value. One that is ahead always counts, because it may have rotated the key again.
             is_relevant = missing.is_checkout_behind or self.at(tip).versions([key]).get(key) == deployed_id
             if key in missing.keys and is_relevant:
                 return tip
@@ -161,7 +174,10 @@ class SecretsFile:
         return NylError(Code.SECRET_OUTDATED, message, step, environment=self._environment)
 
     def _update_step(self, tip: str, *, may_pull: bool) -> str:
-        """Return how to get a tip's secrets. Pulling would add unreleased code to a tag, a hotfix or a release."""
+        """Return the instruction for getting a tip's secrets: pull the branch, or take only its file or values.
+
+        `may_pull` is False where pulling would add unreleased code, as to a tag, a hotfix or a release branch.
+        """
         if may_pull:
             return self._remote.update_step(self._ref_by_tip[tip], tip)
         retry = ", then commit, push and try again" if self._remote.branch_names else " and try again"
@@ -169,7 +185,8 @@ class SecretsFile:
         missing_keys = self._missing_by_tip[tip].keys
         differing_keys = self.current.changed_keys(self.at(tip))
         has_own_changes = differing_keys != missing_keys or self._has_uncommitted_changes()
-        # If the tip reads another file, the one with the checkout's name is missing there, or stale.
+        # `git checkout` would overwrite the checkout's own changes. And if the tip reads another file, the one with the
+        # checkout's name is missing there, or stale.
         if has_own_changes or path is None or path != self._path_at(tip):
             return f"copy the newer values from {self._branch(tip)} with `sops edit`{retry}"
         return f"run `git checkout {tip[:12]} -- {shlex.quote(f':/{path}')}`{retry}"
@@ -185,7 +202,7 @@ class SecretsFile:
 
     @cached_property
     def _ref_by_tip(self) -> Mapping[str, str]:
-        """The tips of the default branch and of the checkout's branch, with their refs."""
+        """The tips of the default branch and of the checkout's branch, each mapped to its ref."""
         remote = self._remote
         with suppress(NylError):  # There may be no default branch, and a teardown does not need the project's remote.
             return self._read_tips(remote.default_pattern, *remote.branch_names)
@@ -193,7 +210,7 @@ class SecretsFile:
 
     def _read_tips(self, *refs: str) -> dict[str, str]:
         remote = self._remote
-        if remote.is_embedded:
+        if remote.is_embedded:  # Without a remote, or with --local, use every tip that the clone has for a ref.
             return {tip: ref for ref in refs for tip in remote.known_tips([ref])}
         return {tip: ref for ref, tip in remote.tips(*refs).items()}
 
@@ -202,14 +219,16 @@ class SecretsFile:
         return {tip: self._compare_with_checkout(tip) for tip in self._ref_by_tip}
 
     def _compare_with_checkout(self, commit: str) -> _MissingChanges:
-        """Compare a commit with the checkout. A shallow clone is deepened only if their secrets differ."""
+        """Return a commit's changes that the checkout lacks. A shallow clone is deepened only if the secrets differ."""
         head = self._proposed or self._workspace.head
         if head is None or head == commit:
             return _MissingChanges()
         theirs = self.at(commit)
+        # The checkout does not lack a value that the working tree has, or one that `head` has and a user has edited.
         differing_keys = theirs.changed_keys(self.current) & theirs.changed_keys(self.at(head))
         if not differing_keys:
             return _MissingChanges()
+        # A different value can also be an older one, as in a rollback. The merge base shows which side has changed it.
         merge_base = fetch_merge_base(self._remote.refs, commit, head)
         base = self.at(merge_base) if merge_base else SopsFile()
         changed_by_them = missing_changes(base, ours=self.at(head), theirs=theirs)

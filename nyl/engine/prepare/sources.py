@@ -1,7 +1,15 @@
 """Select the commits that an environment and its units run from.
 
-An environment's source commit is checked against its protected refs. A run from HEAD warns about uncommitted changes
-that would affect it. See docs/concepts/how-nyl-works.md.
+Suppose that `prod` has `source: {revision: stable}`. `decide_source` fetches the tip of `stable`, and checks that one
+of the environment's "protected refs" contains it, which keeps unreviewed code out. Those are `spec.protectedRefs`, or
+else the default branch. See docs/concepts/how-nyl-works.md. A run calls:
+
+1. `watch_sources`, so that one fetch brings the refs of all selected environments.
+2. `decide_source` or `promoted_source`, which may accept a commit by the refs that the clone already has.
+3. `UnitSources`, for the spec fields that name a path or another revision, such as a Terraform unit's `source`.
+4. `confirm_reachable`, after it has read the state. This repeats the check of step 2 with the fetched refs.
+
+`uncommitted_notice` warns a run from HEAD about uncommitted changes that would affect it.
 """
 
 import shlex
@@ -45,11 +53,11 @@ class Source(Struct, frozen=True):
     override: str | None = None
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
-    """Whether the commit is only previewed, for a pull request or a push."""
+    """Whether the commit is only planned and not deployed, like that of a pull request or of its base branch."""
     promotion: PromotionRecord | None = None
-    """The record that selected the commit."""
+    """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
-    """The request that selected the commit."""
+    """The pull request or push that the command was asked to plan, if this is its commit. Implies `is_proposal`."""
 
     @property
     def revision(self) -> str:
@@ -58,7 +66,7 @@ class Source(Struct, frozen=True):
 
     @property
     def tip(self) -> str:
-        """The commit whose history is the source's. A snapshot counts as its base."""
+        """The commit to use for questions of ancestry: `commit`, or the one that a snapshot was taken on top of."""
         return (self.snapshot.base if self.snapshot else None) or self.commit
 
     @property
@@ -83,13 +91,17 @@ class Source(Struct, frozen=True):
 
 
 def decide_source(workspace: Workspace, environment: Environment, override: str | None) -> Source:
-    """Select and check the source commit. Raises NYL-SOURCE-MISSING and NYL-SOURCE-UNREACHABLE."""
+    """Select and check the source commit: --source (`override`), or else `spec.source`, or else HEAD.
+
+    Raises NYL-SOURCE-MISSING and NYL-SOURCE-UNREACHABLE.
+    """
     remote = SourceRemote(workspace)
     declared = environment.source
     needs_protected_ref = not environment.allow_unprotected_source
     if override is not None:
         source = Source(remote.revision(override), override)
     elif declared.commit is not None and declared.revision is not None:
+        # A pinned commit must be on its revision or on a protected ref, even with `allowUnprotectedSource`.
         source = Source(remote.pinned(declared.commit, declared.revision))
         _require_reachable(remote, environment, source.commit, revisions=[declared.revision])
         return source
@@ -98,6 +110,7 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
     else:
         source = Source(head_commit(workspace))
         if needs_protected_ref:
+            # A reconcile compares HEAD with the deployed commit, which is usually among the last few.
             workspace.watched_refs.include_recent_history()
     if needs_protected_ref:
         _require_reachable(remote, environment, source.commit, revisions=[])
@@ -108,7 +121,10 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
 
 
 def as_squashed(workspace: Workspace, source: Source) -> str:
-    """Return a proposal as a single commit on top of its base. Any other source commit is returned unchanged."""
+    """Return a proposal as a single commit on top of its base. Any other source commit is returned unchanged.
+
+    A squash merge drops the branch's intermediate commits, so a plan must not rely on a Retain that only they declare.
+    """
     proposal = source.proposal
     if proposal is None:
         return source.commit
@@ -135,11 +151,16 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
 
 
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
-    """Fetch the tips of a protected source commit's branch that are ahead of it, and return them with their refs.
+    """Fetch the tips to which a source commit's branch has moved on, and map each tip to its ref.
 
-    The branch is `source.revision`, or the checkout's branch if it is protected and contains the commit. Otherwise, as
-    for a merged feature branch, it is every protected branch that contains the commit, unless the commit is the tip
-    of a protected ref. Each tip was read no earlier than the state commit `as_of`.
+    The branch is the first of these that applies:
+
+    1. `spec.source.revision`, if it is set.
+    2. The checkout's branch, if it is protected and contains the commit.
+    3. The protected refs that point to the commit.
+    4. Every protected branch that contains the commit, as for a merged feature branch.
+
+    Each tip was read no earlier than the state commit `as_of`.
     """
     for group in _tip_groups(remote, environment, commit, as_of):
         refs_at_commit = {ref for ref, tip in group if tip == commit}
@@ -150,7 +171,7 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
         ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, ())}
         group_contains_commit = bool(refs_at_commit or ahead)
         if group_contains_commit:
-            # A branch that matches a glob was only listed, and the comparison fetched no files.
+            # `has_commit` fetches the tip's files, which are still missing if its branch only matches a glob.
             return {tip: ref for tip, ref in ahead.items() if remote.has_commit(tip)}
     return {}
 
@@ -230,7 +251,11 @@ def check_snapshot_source(workspace: Workspace, environment: Environment) -> Non
 
 
 class UnitSources(Struct, dict=True):
-    """Resolves one environment's source fields, fetching each repository and revision once."""
+    """Finds the files of one environment's units, fetching each repository and revision once.
+
+    A `SourceField` of a unit's spec names a path, and optionally a repository and a revision. By default, the path is
+    in the run's source commit, `source`. A URL of None stands for the project's repository.
+    """
 
     workspace: Workspace
     environment: Environment
@@ -240,7 +265,10 @@ class UnitSources(Struct, dict=True):
     _commits: dict[tuple[str | None, str, str | None], str] = {}
 
     def contents(self, unit: CheckedUnit) -> UnitContents:
-        """Resolve a unit's sources. Raises NYL-WORKTREE-REFUSED if it needs a commit but the source is a snapshot."""
+        """Return the files of the source commit, under the key `MAIN`, and those of each of a unit's source fields.
+
+        Raises NYL-WORKTREE-REFUSED if the unit needs a commit, but the run uses a snapshot.
+        """
         inputs = declared_inputs(unit)
         if self.source.snapshot is not None:
             if inputs.requires_commit:
@@ -302,7 +330,7 @@ def repository_url(
 def uncommitted_notice(
     workspace: Workspace, environment: Environment, source: Source, units: Iterable[tuple[UnitContents, UnitInputs]]
 ) -> tuple[Diagnostic, ...]:
-    """List the changed declarations and input files. Reuses the `git status` that loaded the project."""
+    """Warn about uncommitted declarations and input files. Reuses the `git status` that loaded the project."""
     if source.commit != workspace.head or source.snapshot or source.is_proposal or source.override:
         return ()
     changed = workspace.worktree_files.changed
@@ -329,6 +357,10 @@ def uncommitted_notice(
 
 
 def _require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
+    """Raise NYL-SOURCE-UNREACHABLE unless a protected ref or one of `revisions` contains the commit.
+
+    If the clone's cached refs contain the commit, it is accepted provisionally, until `confirm_reachable` runs.
+    """
     patterns = _allowed_patterns(remote, environment, revisions)
     if is_ancestor(remote.repository, commit, remote.presumed_tips(patterns)):
         remote.confirm_later(environment.name, commit, revisions, patterns)
@@ -365,6 +397,7 @@ def _require_reachable_on_remote(
     ref_names = list(dict.fromkeys(map(remote.spelled, sorted(result.searched) or patterns)))
     fix = _unreachable_fix(remote, environment, patterns)
     advice = "" if revisions else _plan_advice(remote, environment, commit, ref_names)
+    # If the commit was purged because of a secret, pushing it would publish the secret again.
     if environment.source.promotion_path or remote.has_dropped_history(commit, result.searched):
         advice = Sentence(advice, IF_REWRITTEN)
     raise NylError(
@@ -417,7 +450,7 @@ def head_commit(workspace: Workspace) -> str:
 
 
 def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str) -> list[str]:
-    """Return the checkout's branch if it is protected, or else the protected refs that were listed at the commit."""
+    """Return the checkout's branch if it is protected, or else the protected refs that a search found at the commit."""
     patterns = _protected_patterns(remote, environment)
 
     def protected(refs: Iterable[str]) -> list[str]:
@@ -429,7 +462,7 @@ def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str)
 def _tip_groups(
     remote: SourceRemote, environment: Environment, commit: str, as_of: str | None
 ) -> Iterator[list[tuple[str, str]]]:
-    """Yield groups of refs with their tips. A group is read only if the previous ones do not contain the commit."""
+    """Yield the (ref, tip) pairs for the cases of `newer_tips`. A group is fetched only when the caller needs it."""
 
     def read(refs: Sequence[str]) -> list[tuple[str, str]]:
         if len(refs) > 1:
@@ -496,6 +529,7 @@ def _declaration_files(project: Project, name: str) -> Iterator[str]:
 
 
 def _placeholder_listing(paths: Collection[str]) -> TreeListing:
+    """List paths as `<mode> <object ID> TAB <path> NUL` with a dummy mode and ID, so that globs can match them."""
     names = sorted(path.encode(errors="surrogateescape") for path in paths)
     return TreeListing(b"".join(b"100644 0\t%b\0" % name for name in names))
 
@@ -505,5 +539,5 @@ def _input_files(unit: UnitContents, inputs: UnitInputs, changed_files: Content)
     for files in unit.inputs.files:
         if unit.contents[files.source].commit == changed_files.commit:
             yield from inputs.paths[files.source]
-            if not files.ignore:
+            if not files.ignore:  # With an ignore file, `globs` has literal directory names instead.
                 yield from changed_files.selected_paths(files.globs)
