@@ -1,4 +1,12 @@
-"""Match a unit's input globs against the files of a commit."""
+"""Match a unit's input globs against the files of a commit.
+
+Suppose that the project is in `deploy/`. A *glob*, as the spec has it, is relative to that directory unless it starts
+with a slash. It is first expanded to *patterns*, which are relative to the repository root and have no braces:
+
+    glob                pattern              MatchedFile.path     MatchedFile.name
+    app/*.tf            deploy/app/*.tf      deploy/app/main.tf   app/main.tf
+    /lib/{a,b}.sh       lib/a.sh, lib/b.sh   lib/a.sh, lib/b.sh   /lib/a.sh, /lib/b.sh
+"""
 
 import os
 import posixpath
@@ -24,7 +32,7 @@ IF_DELETED = (
 )
 """Part of the fix for a unit whose files are missing."""
 MAIN = ""
-"""Identifies the source commit. Other sources are identified by the pointers of their fields."""
+"""The key of the source commit's `Content` in a unit. That of `spec.source`, for example, has the key `/source`."""
 
 _WILDCARDS = frozenset("*?[")
 _GLOB_SYNTAX = _WILDCARDS | {"\\"}
@@ -34,7 +42,7 @@ _MAX_ALTERNATIVES = 1000
 
 
 class MatchedFile(Struct, frozen=True):
-    """A matched file. `path` is relative to the tree root; `name` is used in the execution key."""
+    """A matched file. The execution key uses `name`, which is relative to `Content.folder` if the file is in it."""
 
     path: str
     name: str
@@ -61,12 +69,16 @@ def rooted(folder: str, path: str) -> str:
 
 
 class Content(Struct, frozen=True):
-    """A commit's files. Paths are relative to `folder`: the project directory, or another repository's root."""
+    """A commit's files.
+
+    Methods take globs and paths as a spec has them, relative to `folder`, and return paths from the repository root.
+    """
 
     repository: Repository
     commit: str
     """Empty for the working tree."""
     folder: str
+    """The project directory, or empty for the root of another repository."""
     entries: TreeListing
     clones: Clones | None = None
     """Provides Git metadata and submodules for checkouts. None for the working tree."""
@@ -77,7 +89,7 @@ class Content(Struct, frozen=True):
         return f"commit {self.commit}" if self.commit else "the working tree"
 
     def rooted(self, path: str) -> str:
-        """Resolve a declared path from the tree root. Raises NYL-PATH-REFUSED if it is outside the tree."""
+        """Convert a spec's path to one from the repository root. Raises NYL-PATH-REFUSED if it is outside the tree."""
         return rooted(self.folder, path)
 
     def source_tree(self, objects: ObjectReader, cache: Cache) -> SourceTree:
@@ -103,10 +115,14 @@ class Content(Struct, frozen=True):
         return tuple(self._matched_file(path, glob, submodules) for path in sorted(paths))
 
     def excluded_by(self, glob: str) -> frozenset[str] | None:
-        """Return the paths that a `!` glob excludes, or None for other globs, including names that start with `!`."""
+        """Return the paths that a glob such as `!docs/**` excludes, or None if the glob is not an exclusion.
+
+        The `!` is literal if the glob matches as written, as for an existing file named `!notes`.
+        """
         if not glob.startswith("!") or glob == "!" or any(self._matching_paths(self.rooted(glob))):
             return None
         patterns = self._expand_braces(glob[1:])
+        # The listing has no files inside a submodule, so `!vendor/**` has to exclude the submodule `vendor` itself.
         directories = {pattern.removesuffix("/**") for pattern in patterns}
         excluded = directories.intersection(self.entries.submodules)
         for pattern in patterns:
@@ -125,7 +141,10 @@ class Content(Struct, frozen=True):
         return selected
 
     def match_through_symlinks(self, glob: str, tree: SourceTree, submodules: bool = False) -> tuple[MatchedFile, ...]:
-        """Like `match`, but follows and includes the symlinks that precede the first wildcard."""
+        """Like `match`, but for drivers that allow symlinks before the glob's first wildcard.
+
+        The result has those symlinks, followed by the matches in their target.
+        """
         segments = self.rooted(glob).split("/")
         literal_segments = list(takewhile(_WILDCARDS.isdisjoint, segments))
         resolved = tree.resolve("/".join(literal_segments))
@@ -151,10 +170,11 @@ class Content(Struct, frozen=True):
         submodules: bool = False,
         prunes: Callable[[str], bool] = lambda _: False,
     ) -> tuple[MatchedFile, ...]:
-        """Return the files under a literal directory, except those whose relative path is ignored.
+        """Return the files under a spec's directory, such as an image's build context. Its name is not a glob.
 
-        `prunes` selects the ignored directories that need not be listed.
-        Raises NYL-SOURCE-INPUT if the directory is missing or passes through a symlink. Submodules are as in `match`.
+        `ignores` selects the files to omit, and `prunes` the ignored directories that need not be listed. Both receive
+        paths relative to that directory. Raises NYL-SOURCE-INPUT if the directory is missing or passes through a
+        symlink. Submodules are as in `match`.
         """
         directory = self.rooted(folder)
         self._check_segments(folder, directory, submodules)
@@ -180,7 +200,7 @@ class Content(Struct, frozen=True):
         return None
 
     def _expand_braces(self, glob: str) -> list[str]:
-        """Expand braces, unless the glob matches as written, as for a directory named `{a,b}`."""
+        """Return a glob's patterns. Braces are literal if the glob matches as written, as for a directory `{a,b}`."""
         if "{" not in glob or any(self._matching_paths(self.rooted(glob))):
             return [self.rooted(glob)]
         import bracex
@@ -204,7 +224,7 @@ class Content(Struct, frozen=True):
         return self._search_listing(pattern if is_file_path else escaped)
 
     def _escape_literal_brackets(self, pattern: str) -> str:
-        """Brackets are literal in each segment that exists as written, as in `pages/[id]`."""
+        """Escape the brackets in each segment that exists as written, as in `pages/[id]`."""
         segments: list[str] = []
         for segment in pattern.split("/"):
             escaped = _BRACKET.sub(r"\1\\[", segment)
@@ -213,17 +233,20 @@ class Content(Struct, frozen=True):
         return "/".join(segments)
 
     def _search_listing(self, pattern: str) -> Iterator[str]:
+        """Yield the file that a pattern names, the files in the directory that it names, or its wildcards' matches."""
         prefix = pattern.removesuffix("**")
         if pattern in self.entries:
             yield pattern
         elif _WILDCARDS.isdisjoint(pattern):
             yield from (path for path, _ in self.entries.under(pattern))
         elif pattern.endswith("/**") and _GLOB_SYNTAX.isdisjoint(prefix):
+            # A shortcut that compiles no pattern. Terraform units select their modules with `DIRECTORY/**`.
             yield from (path for path, _ in self.entries.starting_with(prefix))
         else:
             yield from self.entries.glob(pattern)
 
     def _check_segments(self, glob: str, pattern: str, submodules: bool = False) -> None:
+        """Raise NYL-SOURCE-INPUT if the pattern passes through a symlink, or a submodule without `submodules`."""
         if not self.entries.has_links:
             return
         parts = pattern.split("/")
@@ -252,6 +275,10 @@ class Content(Struct, frozen=True):
 
 
 def _may_match_inside(pattern: Sequence[str], folder: Sequence[str]) -> bool:
+    """Return whether a pattern can match a path inside a directory. Both are given as segments.
+
+    `modules/*/main.tf` can match inside `modules/vpc`, because a segment remains after those of the directory.
+    """
     if not pattern:
         return False
     if not folder:
@@ -260,6 +287,7 @@ def _may_match_inside(pattern: Sequence[str], folder: Sequence[str]) -> bool:
         return _may_match_inside(pattern[1:], folder) or _may_match_inside(pattern, folder[1:])
     from pathspec import PathSpec
 
+    # Patterns have .gitignore syntax. This compares only the first segments.
     matches = PathSpec.from_lines("gitignore", ["/" + pattern[0]]).match_file(folder[0])
     return matches and _may_match_inside(pattern[1:], folder[1:])
 

@@ -1,4 +1,15 @@
-"""Find files that may declare a resource although discovery cannot read or see them."""
+"""Find files that may declare a resource although nyl cannot read them.
+
+Suppose that a commit encrypts `units/db.yaml` with git-crypt. `db` is then missing from the project, but must not be
+treated as removed. Each finding is an `Unreadable`, which has one of these causes:
+
+* A document has a mistyped *envelope*: its `apiVersion`, `kind` and `metadata`.
+* The file is behind a *link*, which is a symlink or a submodule.
+* The file is *encoded*: Git does not store it as plain YAML or JSON, as with SOPS or Git LFS. A *filtered* file, which
+  is stored through a Git filter, is always encoded, but the working tree may have its *decoded* text.
+
+`unreadable_warnings` and `filter_warnings` report them. `CommitFiles` searches them for a resource that is missing.
+"""
 
 import os
 import posixpath
@@ -20,7 +31,9 @@ from nyl.project.resources import Environment
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
 _NYL_API_VERSION = re.compile(rb"\.nyl\\?/v\d")
+"""Matches the `.nyl/v1` in `units.gitops.nyl/v1`, also if the slash is escaped, as JSON allows."""
 _RECENT_CHANGES = 10
+"""How many changes of encoded files and links `hidden_environment` searches."""
 _SMALLEST_DECLARATION = 64
 """In bytes. An envelope alone is longer."""
 
@@ -40,7 +53,7 @@ def unreadable_warnings(
 
 
 def documents_behind(link: Unreadable, project: Project, root: Path) -> tuple[Unreadable, ...] | None:
-    """Return the undiscovered documents behind a submodule or symlink, or None if its content is unavailable."""
+    """Return the documents behind a link that the project does not load, or None if its files are unavailable."""
     from nyl.project.parsing.envelope_scan import skipped_documents
 
     root = root.resolve()
@@ -56,6 +69,7 @@ def documents_behind(link: Unreadable, project: Project, root: Path) -> tuple[Un
         documents: list[Unreadable] = []
         for file in files:
             if file.is_file() and not project.reads(file.relative_to(root).as_posix()):
+                # Without known API groups, valid declarations count as skipped too.
                 documents += skipped_documents(file.read_bytes(), file.name, groups=frozenset())
         return tuple(documents)
     return None
@@ -86,7 +100,7 @@ def filter_warnings(workspace: Workspace, commit: str | None) -> Iterator[Diagno
 
 
 class CommitFiles:
-    """The YAML and JSON files of one commit's project."""
+    """Finds the files of one commit that may hide a declaration, mostly by comparison with an earlier commit."""
 
     def __init__(self, workspace: Workspace, commit: str) -> None:
         self.commit = commit
@@ -118,11 +132,16 @@ class CommitFiles:
             return link
         if encoded := self._unreadable_if_encoded(file):
             return encoded
+        # Documents that are unchanged since `before` are not checked.
         problem = syntax_problem(self._stored_bytes(file), before._stored_bytes(file))
         return _unreadable_content(file, problem) if problem else None
 
     def encoded_since(self, before: "CommitFiles | None", kind: str, name: str) -> Iterator[Unreadable]:
-        """Yield the encoded files that a declaration may have moved into: they are new, or have grown enough."""
+        """Yield the encoded files, changed since `before`, into which the resource `kind` `name` may have moved.
+
+        A file with decoded text must mention the resource. Otherwise, a file that was already encoded must have grown
+        by the size of a declaration. Any other file counts.
+        """
         from nyl.project.parsing.envelope_scan import content_size
 
         for file in self.project.files:
@@ -161,7 +180,7 @@ class CommitFiles:
         return None
 
     def namesakes(self, file: str) -> set[str]:
-        """Return the encoded files that have the same name as `file`, in any directory."""
+        """Return the encoded files that `file` may have become: those with the same name, in any directory."""
         name = posixpath.basename(file)
         same_name = (other for other in self.project.files if posixpath.basename(other) == name)
         return {other for other in same_name if self._unreadable_if_encoded(other)}
@@ -173,7 +192,7 @@ class CommitFiles:
         text = self._decoded_texts.get(file)
         if text is not None:
             return _NYL_API_VERSION.search(text) is not None
-        return not file.endswith(".json")
+        return not file.endswith(".json")  # without the text, a JSON file is assumed to be data
 
     @cached_property
     def _decoded_texts(self) -> Mapping[str, bytes]:
@@ -183,6 +202,7 @@ class CommitFiles:
         workspace = self._workspace
         texts = {}
         for file in self.filters:
+            # The file on disk shows this commit's version only if Git would store it as the same blob.
             if workspace.worktree_files.entry(file) != self.listing[file]:
                 continue
             with suppress(OSError):
@@ -214,6 +234,7 @@ def check_environment_readable(workspace: Workspace, commit: str | None, name: s
 
 
 def _deserves_warning(skipped: Unreadable, project: Project, root: Path | None) -> bool:
+    """Return whether a skipped document or path is likely to be, or to contain, a declaration."""
     if skipped.cause is UnreadableCause.ENVELOPE:
         return True
     if skipped.cause is UnreadableCause.LFS:

@@ -1,7 +1,12 @@
 """Read a unit's declarations and renames from Git history, including commits that an environment skipped.
 
-To find a declaration, a commit is only loaded if it changes nyl.toml, an Environment, a group or a file that mentions
-the unit.
+Suppose that one commit gives `db` the `deletionPolicy` Retain, which keeps its resources when it is removed, and the
+next deletes its file. If the environment never ran the first commit, only the history shows that `db` must not be torn
+down. A `Declaration` is the unit's YAML document in one commit, with its policy, labels and former names.
+
+* `RenameHistory` finds the other names that `movedFrom` has given a unit.
+* `DeclarationHistory` finds a unit's last declarations, and the commits that add, remove or disable it. It walks a
+  `_History` with a `_UnitReader`, which loads a commit's `_CommitDeclarations` only if they can differ.
 """
 
 import posixpath
@@ -35,7 +40,7 @@ from nyl.state.model.documents import DesiredUnit, UnitIdentity
 
 _WORD = re.compile(r"[\w.-]+")
 _AFFECTS_ALL_UNITS = frozenset({FILE_NAME, "Environment", "EnvironmentGroup"})
-"""Words that mark a change which may affect every unit."""
+"""A changed file that has one of these as its name, or as a word in its text, may affect every unit."""
 _LITERAL_POLICY = re.compile(r"""\bdeletionPolicy["']?: *["']?(Retain|Teardown)\b""")
 _FIRST_BATCH = 8
 _LARGEST_BATCH = 2048
@@ -51,6 +56,7 @@ class RenameHistory(Struct):
     environment: str
     source: Source
     _between: dict[str, frozenset[_Rename] | None] = {}
+    """Caches `_renames_since`, by recorded commit."""
 
     def __call__(self, document: DesiredUnit) -> frozenset[str] | None:
         """Return every name that those commits give a recorded unit, or None if they are unavailable."""
@@ -61,6 +67,7 @@ class RenameHistory(Struct):
         if renames is None:
             return None
         names = frozenset({document.unit.name})
+        # Follow chains: renames from `a` to `b` and from `b` to `c` make all three the names of one unit.
         while True:
             extended = names.union(*(rename for rename in renames if rename & names))
             if extended == names:
@@ -72,7 +79,8 @@ class RenameHistory(Struct):
         source = self.source.tip
         with suppress(NylError):
             if remote.has_commit(recorded) and _connect_histories(remote, recorded, source):
-                # Both sides count, so that a rollback finds the renames that it undoes.
+                # List the commits that change a `movedFrom` line, and their parents, which still have a deleted one.
+                # Both sides of `recorded...source` count, so that a rollback finds the renames that it undoes.
                 files = (f":(top)*{suffix}" for suffix in SUFFIXES)
                 options = ("--format=%H %P", "--no-patch", "--no-show-signature", "--full-history", "--no-textconv")
                 log = remote.repository.git("log", *options, "-GmovedFrom", f"{recorded}...{source}", "--", *files)
@@ -109,17 +117,19 @@ class DeclarationHistory:
         self._merge_base = cache(partial(fetch_merge_base, self._remote.refs))
 
     def lineage(self, unit: UnitIdentity, commit: str) -> Lineage | None:
-        """Return a unit's newest declarations up to a commit, or None if the history is unavailable.
+        """Search back from a commit for a unit's last declarations, or return None if the history is unavailable.
 
-        A shallow clone is deepened as needed. Raises NYL-REMOTE-UNAVAILABLE.
+        Each merged branch can have its own. A shallow clone is deepened as needed. Raises NYL-REMOTE-UNAVAILABLE.
         """
         if declaration := self.selected(unit, commit):
             return Lineage(newest={commit: declaration})
+        # Before each repetition, `deepening` fetches more history.
         for _ in deepening(self._remote.refs, commit):
             if commit not in self._histories:
                 self._histories[commit] = _History(self._workspace, commit)
             history = self._histories[commit]
             lineage = self._search(unit, history)
+            # `roots` are the parentless commits at which the search ended without finding the unit.
             if history.is_complete(lineage.roots):
                 return lineage
             del self._histories[commit]
@@ -136,13 +146,16 @@ class DeclarationHistory:
     def changes_ownership(
         self, unit: UnitIdentity, names: frozenset[str], source: str, tip: str, bases: Sequence[str]
     ) -> bool:
-        """Return whether `source`, or a commit from the merge bases to `tip`, adds, removes or disables a unit.
+        """Return whether a branch, such as a hotfix, has added, removed or disabled a unit since it forked.
 
-        A shallow clone is deepened as needed, and unavailable history counts as a change. Raises
+        `bases` are the branch's merge bases with the other side, and `tip` is its last commit. `source` is the source
+        commit: `tip` itself, or with --worktree a snapshot that adds the uncommitted changes. Without `bases`, all
+        history counts. A shallow clone is deepened as needed, and unavailable history counts as a change. Raises
         NYL-REMOTE-UNAVAILABLE.
         """
         at_source = _ownership(self.under_any_name(unit, names, source))
-        # Without a base, only the uncommitted changes are missing from the history below.
+        # First compare the ends of the branch. Without a base, compare with `tip` to find uncommitted changes,
+        # which the search of the commits below does not cover.
         baselines = bases or [tip]
         if all(_ownership(self.under_any_name(unit, names, commit)) != at_source for commit in baselines):
             return True
@@ -150,7 +163,8 @@ class DeclarationHistory:
         for _ in deepening(refs, tip):
             history = _History(self._workspace, tip, *bases)
             for commit in self._commits_changing_ownership(unit, names, history):
-                # A shallow clone can reach an ancestor of a base through a merged branch, and not know it as one.
+                # `history` omits the bases' ancestors. However, a shallow clone can reach one through a merged branch
+                # and not know it as one. Such a commit is not the branch's own change.
                 is_ancestor_of_base = search_history(refs, commit, tips=bases)
                 if not is_ancestor_of_base:
                     return True
@@ -161,7 +175,10 @@ class DeclarationHistory:
     def _commits_changing_ownership(
         self, unit: UnitIdentity, names: frozenset[str], history: "_History"
     ) -> Iterator[str]:
-        """Yield the commits that differ from all their parents. A branch that only predates a change is no change."""
+        """Yield the commits in which the unit's `_ownership` differs from that in every parent.
+
+        Merging a branch that only predates a change therefore does not count as a change.
+        """
         reader = _UnitReader(unit, names, history, self._load_commit)
         for commit, parents in history.graph.items():
             ownership = _ownership(reader.declarations_at(commit))
@@ -169,7 +186,7 @@ class DeclarationHistory:
                 yield commit
 
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
-        """Return whether the history of `other` contains the Retain policy that the unit has at `retaining`."""
+        """Return whether the commit `other` has inherited the Retain that the unit has in the commit `retaining`."""
         base = self.merge_base(retaining, other)
         if base is None:
             return False
@@ -195,6 +212,12 @@ class DeclarationHistory:
 
 
 class _UnitReader(Struct):
+    """Reads one unit's declarations, under any of `names`, from the commits of a history.
+
+    Searches go from children to parents. If a commit's child has been read, the commit shares that result and is not
+    loaded, unless they differ in nyl.toml, an Environment, an EnvironmentGroup or a file that mentions one of `names`.
+    """
+
     unit: UnitIdentity
     names: frozenset[str]
     history: "_History"
@@ -230,6 +253,7 @@ class _CommitDeclarations:
 
     @cached_property
     def _by_name(self) -> Mapping[str, list[UnitDocument]]:
+        """The unit documents, under both their names and the names in their `movedFrom`."""
         index: dict[str, list[UnitDocument]] = {}
         for document in self._project.units:
             index.setdefault(document.name, []).append(document)
@@ -250,6 +274,7 @@ class _CommitDeclarations:
         spec: Mapping[str, Any] | None
         policy: DeletionPolicy | None
         try:
+            # Only enabled units are already rendered, and another document can have the same name.
             if rendered is not None and rendered.location == document.location:
                 spec = rendered.spec
             else:
@@ -276,6 +301,7 @@ class _CommitDeclarations:
         without_comments = re.sub(r"(?<!\S)#.*", "", self._project.spec_text(document))
         literals = set(_LITERAL_POLICY.findall(without_comments))
         rest = _LITERAL_POLICY.sub("", without_comments).lower()
+        # A misspelled `deletionPolcy: Retain`, for example, must not fall back to the default and cause a teardown.
         has_other_mention = "deletionpolicy" in rest or "retain" in rest
         if len(literals) > 1 or has_other_mention:
             return None
@@ -285,6 +311,7 @@ class _CommitDeclarations:
 
 
 def _ownership(declarations: Iterable[Declaration]) -> set[tuple[str, bool]]:
+    """Return the names under which the environment selects a unit, each with whether it is enabled."""
     return {(each.name, each.enabled) for each in declarations if each.selected}
 
 
@@ -294,13 +321,17 @@ def _former_names(spec: Mapping[str, Any]) -> Iterator[str]:
 
 
 class _History:
-    """A commit's local history. Changes are read in growing batches, because most searches end early."""
+    """The local commits that `tip` has and `bases` lack. `graph` maps each to its parents, children first.
+
+    Changes are read in growing batches, because most searches end early.
+    """
 
     def __init__(self, workspace: Workspace, tip: str, *bases: str) -> None:
         self._workspace = workspace
         self.graph = commit_graph(workspace.repository, tip, *bases)
         edges = ((parent, commit) for commit, parents in self.graph.items() for parent in parents)
         self.child_of = {parent: commit for parent, commit in edges if parent in self.graph}
+        """One child of each commit. Any will do, because `changed_words` compares the commit with that same child."""
         self._order = list(self.graph)
         self._words: dict[str, frozenset[str]] = {}
         self._api_groups = [version.partition("/")[0].encode() for version in (RESOURCES, *workspace.kinds.groups())]
@@ -308,11 +339,11 @@ class _History:
         self._shallow_roots = {commit for commit in roots if lacks_parents(workspace.repository, [commit])}
 
     def is_complete(self, roots: tuple[str, ...]) -> bool:
-        """Return whether none of these commits was at the boundary of a shallow clone."""
+        """Return whether none of these commits has parents that a shallow clone hides."""
         return self._shallow_roots.isdisjoint(roots)
 
     def changed_words(self, commit: str) -> frozenset[str]:
-        """Return the words in the resource files that differ between a commit and its child."""
+        """Return the names of the files that differ from the commit's child, and the words in the resource files."""
         if commit not in self._words:
             self._read_batch(first=commit)
         return self._words[commit]
@@ -329,5 +360,6 @@ class _History:
             self._words[commit] = file_names.union(*(words_by_blob[oid] for _, oid in files))
 
     def _resource_words(self, data: bytes) -> frozenset[str]:
+        """Return a file's words if it mentions an API group such as `gitops.nyl`, and may thus declare a resource."""
         is_resource = any(group in data for group in self._api_groups)
         return frozenset(_WORD.findall(data.decode(errors="replace")) if is_resource else ())

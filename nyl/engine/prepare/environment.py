@@ -1,6 +1,12 @@
 """Render and validate an environment's units and collect their inputs, before reading any state.
 
-Drivers that render project resources also get the project at a source commit from here.
+For `nyl reconcile -e dev`, three steps turn the source commit into units that are ready to be compared with the state:
+
+1. `render_environment` renders the specs of dev's units, and adds the dependencies that their files imply.
+2. `environments_needed` finds the other environments that those units refer to.
+3. `prepare_environment` validates the units, resolves their source fields to commits, and hashes their input files.
+
+Drivers that render Kubernetes manifests need the whole project at a source commit, which `SourceProjects` provides.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -64,12 +70,13 @@ class RenderedEnvironment(Struct, frozen=True):
     source: Source
     project: Project
     rendering: Rendering
-    """The units after driver expansion."""
+    """The units, whose specs their drivers have *expanded* with settings from the project's other resources."""
     expansions: Mapping[str, Expansion] = {}
+    """The result of that expansion by unit, with the branches that the unit pushes to and its non-fatal errors."""
     source_project: SourceProject | None = None
     """The project as drivers see it, if any driver needs it."""
     unit_sources: UnitSources | None = None
-    """Set if rendering has resolved some of the units' revisions."""
+    """Set if rendering has resolved a unit's `revision` to a commit. The run must use the same commit."""
 
     @property
     def name(self) -> str:
@@ -85,9 +92,12 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
     order: tuple[str, ...]
     """Dependency order, ties by name."""
     contents: Mapping[str, UnitContents]
+    """The commits that each unit reads."""
     inputs: Mapping[str, UnitInputs]
     uncommitted: tuple[Diagnostic, ...] = ()
+    """The notice about uncommitted changes, if any."""
     step_files: StepFileComparison | None = None
+    """Compares the files of a Command's `verify` and `teardown` steps with those of its recorded commit."""
 
     @property
     def name(self) -> str:
@@ -116,7 +126,10 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
 
     @property
     def can_settle(self) -> bool:
-        """Whether the source is a commit that declares attestations on the environment or a path from it."""
+        """Whether a run may record the environment as settled on this commit, which creates a version.
+
+        It does so only if the environment has attestations or a PromotionPath starts at it, and never with --worktree.
+        """
         uses_versions = self.environment.attestations or self.rendered.project.paths_from(self.name)
         is_worktree = self.source.snapshot is not None
         return bool(uses_versions) and not is_worktree
@@ -136,7 +149,8 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
 
     @property
     def notices(self) -> tuple[Diagnostic, ...]:
-        """Notices about worktree snapshots, uncommitted changes, unreadable declarations and untracked inputs."""
+        """Notices about expanded specs, --worktree, uncommitted changes, skipped declarations and untracked inputs."""
+        # These errors do not prevent an execution. Only `nyl validate` rejects them.
         mistakes = expansion_errors(self.name, self.rendered.rendering, self.rendered.expansions)
         return (
             *(replace(mistake.diagnostic, severity=Severity.WARNING) for mistake in mistakes),
@@ -149,13 +163,16 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
         )
 
     def has_fingerprint(self, name: str) -> bool:
-        """Return whether some of a unit's inputs are known only after its references are resolved."""
+        """Return whether some of a unit's inputs are known only after its references are resolved.
+
+        Those inputs are its *fingerprint*, such as the output of a command that is added to the execution key.
+        """
         has_command = bool(self.contents[name].inputs.fingerprint)
         # A driver that completes its spec, such as by rendering a chart, returns a fingerprint too.
         return has_command or hasattr(self.units[name].driver, "complete")
 
     def upgrade_warnings(self, units: Iterable[str], snapshot: StateSnapshot) -> Iterator[Diagnostic]:
-        """Warn about input files that may have had other content when an earlier release executed their unit."""
+        """Warn about input files that may have had other content when nyl 0.2.0 or older executed their unit."""
         for name in units:
             observed = snapshot.observed.get(name)
             if name not in self.units or observed is None or not predates_clone_checkouts(observed):
@@ -174,7 +191,7 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
 
 
 def checkout_warning(environment: str, unit: str, cause: str) -> Diagnostic:
-    """Return the warning for a unit that an earlier release executed with other files than those of a clone."""
+    """Return the warning for a unit that an older nyl executed with other files than those of a clone."""
     return Diagnostic(
         Code.SOURCE_INPUT,
         f"{cause}, because nyl now gives it the files of a clone, with all {ATTRIBUTES_FILE} applied.",
@@ -186,7 +203,10 @@ def checkout_warning(environment: str, unit: str, cause: str) -> Diagnostic:
 
 
 def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, others: Renderings) -> PreparedEnvironment:
-    """Validate a rendered environment and read its units' inputs. Raises all errors together."""
+    """Validate a rendered environment and read its units' inputs. Each step raises all its errors together.
+
+    `others` returns the units of another environment, to check the references to them.
+    """
     units = _validated_units(workspace, rendered, others)
     if rendered.unit_sources is None:
         sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
@@ -233,7 +253,12 @@ def _validated_units(
 
 
 class SourceProjects:
-    """Opens each commit once per invocation. `author` defaults to the Git identity."""
+    """Provides drivers with the project at a commit, and shares what they open for the rest of the command.
+
+    A `SourceProject` is a set of callbacks, which the private methods implement. They serve the units that *publish*
+    Kubernetes manifests by pushing them to a Git branch. A `Publication` describes such a destination, and a render
+    *session* has the project and the settings for rendering. `author` defaults to the Git identity.
+    """
 
     def __init__(self, workspace: Workspace, author: Identity | None = None) -> None:
         self._workspace = workspace
@@ -247,13 +272,17 @@ class SourceProjects:
 
     def at(self, commit: str, environment: str | None = None) -> SourceProject:
         """Return the project at a commit, which is loaded lazily. It downloads charts with an environment's secrets."""
+        # The scope names the environment whose secrets apply. It is None if all environments share their secrets.
         key = (commit, secrets_scope(self._workspace, environment))
         if key not in self._projects:
             self._projects[key] = self._create_project(*key)
         return self._projects[key]
 
     def resource_edges(self, project: Project, commit: str) -> "ResourceEdges":
-        """Return the edges at a commit. Its environments share them, because each may search all the others."""
+        """Return the object that infers dependencies from remote states at a commit.
+
+        The commit's environments share it, because each may search all the others.
+        """
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
 
@@ -306,6 +335,7 @@ class SourceProjects:
             return self._sessions[commit, scope]
 
     def _open_carry_files(self) -> "CarryFiles":
+        """Return the reader of *carry files*: untracked build outputs that a render reads from the working tree."""
         if self._carry_files is None:
             from nyl.engine.prepare.publications import open_carry_files
 
@@ -313,16 +343,19 @@ class SourceProjects:
         return self._carry_files
 
     def _open_publication(self, publication: "Publication") -> "PublishedFolder":
+        """Read the published manifests again."""
         from nyl.engine.prepare.publications import open_publication
 
         return open_publication(self._workspace, publication, offline=False)
 
     def _peek_publication(self, publication: "Publication") -> "PublishedFolder | None":
+        """Return the published manifests as the command first read them, or None if they are not available quickly."""
         from nyl.engine.prepare.publications import peek_publication
 
         return peek_publication(self._workspace, publication)
 
     def _branch_lock(self, publication: "Publication") -> Lock:
+        """Return the lock that keeps this process's units from pushing to the same branch concurrently."""
         from nyl.git.config import comparable_url
 
         repository = publication.repository
@@ -342,11 +375,13 @@ class SourceProjects:
         return CommitAuthor(identity, self._workspace.clock.now().epoch_seconds)
 
     def _find_tree_owner(self, index: "Index") -> Incarnation:
+        """Look up whether the unit that published some manifests, according to their index, still exists."""
         from nyl.engine.prepare.tree_owner import find_owner
 
         return find_owner(self._workspace, index)
 
     def _check_project(self, target: "DeploymentTarget", published: "PublishedFolder") -> None:
+        """Raise NYL-TREE-FOREIGN if another project published these manifests."""
         from nyl.engine.prepare.tree_owner import check_published_project
 
         check_published_project(self._workspace, target, published)
@@ -363,8 +398,9 @@ def render_environment(
 ) -> RenderedEnvironment:
     """Render an environment's units at the source commit.
 
-    Source, state and admission settings come from `declared`, the working tree's environment. Raises
-    NYL-ENVIRONMENT-UNKNOWN if the commit does not declare the environment, and any expansion errors.
+    `declared` is the Environment in the working tree. It provides the source, state and admission settings, and the
+    commit's Environment provides the rest. Raises NYL-ENVIRONMENT-UNKNOWN if the commit does not declare the
+    environment, and an error for each unit that cannot be rendered or expanded.
     """
     project = workspace.project_at(source.commit)
     committed = project.environments.get(declared.name)
@@ -388,6 +424,7 @@ def render_environment(
     )
     rendering = project.render(committed)
     unit_sources = None
+    # Add the dependencies on directories, such as those of Terragrunt's `dependency` blocks.
     if requires_directories(rendering, workspace.driver_of):
         from nyl.engine.prepare.derived.directories import DirectoryEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
@@ -397,8 +434,10 @@ def render_environment(
         rendering = directory_edges.add(environment, rendering)
         directory_edges.problems.raise_any()
         unit_sources = analyzed.unit_sources.get(environment.name)
+    # Add the dependencies on other units' resources, such as those of `terraform_remote_state`.
     if analyzes_sources(rendering.units.values(), workspace.driver_of):
         rendering = sources.resource_edges(project, source.commit).add(environment, rendering)
+    # Let the drivers add the project's settings to the specs.
     problems = Problems()
     rendering, expansions = expand_units(committed.name, rendering, workspace.driver_of, project, problems)
     problems.raise_any()
@@ -409,7 +448,10 @@ def render_environment(
 def environments_needed(
     workspace: Workspace, rendered: RenderedEnvironment, *, inferred: bool = True
 ) -> frozenset[str]:
-    """Return the other environments that the units reference, ignoring invalid references."""
+    """Return the other environments that the units reference, ignoring invalid references.
+
+    Without `inferred`, omit the dependencies that nyl has only inferred, such as from a remote state.
+    """
     needed: set[str] = set()
     for unit in rendered.rendering.units.values():
         driver = workspace.driver_of(unit)

@@ -1,7 +1,16 @@
 """Collect the files, sources and environment variable names that are included in execution keys.
 
-A unit's input files are those that its globs match and those that its driver discovers. Commands that analyze
-uncommitted files read them through a `SourceTree` of the working tree.
+A *source* is a commit from which a unit reads files. The run's source commit has the key MAIN. A spec field such as
+`source: {path: vpc, revision: v1}` adds another, whose key is the field's JSON pointer, `/source`. A unit's data passes
+through these types:
+
+1. `Inputs` is the driver's declaration. Each of its `InputFiles` is a list of globs in one source.
+2. `UnitContents` adds each source's commit and file listing, as a `Content`.
+3. `select_inputs` matches the globs, and lets the driver *discover* further files, such as a local module that
+   `main.tf` calls. The driver reads them through a `SourceTree`. The result is an `InputSelection`.
+4. `InputReader.read`, which calls `select_inputs`, hashes the files and returns `UnitInputs`.
+
+Commands that analyze uncommitted files read them through `worktree_source_tree`.
 """
 
 import hashlib
@@ -35,17 +44,19 @@ _REGULAR_FILE_MODE = "100644"
 
 
 class InputSelection(Struct):
-    """A unit's input files. Sources are identified by the pointers of their fields."""
+    """A unit's input files, before they are hashed."""
 
     by_source: dict[str, dict[str, MatchedFile]] = {}
+    """The files by source, and then by path."""
     ignore_files: list[tuple[str, MatchedFile]] = []
+    """Files such as .dockerignore, with their sources. They are checked out even if they are not in `by_source`."""
     possible: set[tuple[str, str]] = field(default_factory=set)
-    """The sources and paths of files that the unit does not necessarily read."""
+    """The sources and paths of discovered files that the unit does not necessarily read."""
     is_private: bool = False
-    """Whether the unit's checkouts have only these files."""
+    """Whether the unit gets checkouts of only these files, instead of clones."""
     warnings: list[Diagnostic] = []
     unused: set[tuple[str, str]] = field(default_factory=set)
-    """The sources and paths of files that are checked out, but are not part of the execution key."""
+    """The sources and paths of matched files that cannot affect the unit. They are recorded, but are not in the key."""
     has_outside_inputs: bool = False
     exclusion: Exclusion | None = None
 
@@ -56,27 +67,30 @@ class InputSelection(Struct):
 
 
 class UnitContents(Struct, frozen=True):
-    """A unit's sources. `contents` is keyed by source field pointer, with MAIN for the source commit."""
+    """A validated unit with its declared inputs. `contents` has the commit of each source."""
 
     unit: CheckedUnit
     inputs: Inputs
     contents: Mapping[str, Content]
     records: Mapping[str, SourceRecord]
-    """The resolved source fields."""
+    """The commit, path and repository of each source other than MAIN, as nyl's state stores them."""
 
 
 class UnitInputs(Struct, frozen=True):
     """A unit's execution key inputs and the paths that it needs, by source."""
 
     record: InputRecord
+    """The files' digests, the sources and the variable names, as nyl's state stores them."""
     paths: Mapping[str, tuple[str, ...]]
     is_private: bool = False
     """Whether the unit's checkouts have only `paths`."""
     warnings: tuple[Diagnostic, ...] = ()
     filtered: Mapping[str, FilteredFiles | None] = {}
+    """For each source, the reader of the files that are stored through a Git filter such as git-crypt."""
     has_outside_inputs: bool = False
     """Whether the driver discovered inputs that are not in the commit."""
     exclusion: Exclusion | None = None
+    """A setting in the unit's files that forbids executing it, such as Terragrunt's `exclude` block."""
 
 
 class InputReader:
@@ -160,6 +174,7 @@ def select_inputs(
             paths_by_glob[files.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
+    # The `discover` hook receives the matches in the source that it searches, and those in the source commit.
     def declared(source: str) -> DeclaredSource:
         content = contents[source]
         excluded = _excluded_paths(content, globs=paths_by_glob[source])
@@ -177,7 +192,10 @@ def select_inputs(
 
 
 def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceTree) -> list[Diagnostic]:
-    """Report the inputs that Git LFS stores as `InputReader.read` does, without reading the other files."""
+    """Check for inputs that are stored in Git LFS, without reading the other files.
+
+    Like `InputReader.read`, it raises NYL-SOURCE-INPUT for such a file, but only warns about a `possible` one.
+    """
     candidates = set(tree.filtered.lfs_files if tree.filtered else ())
     files = [(source, file.path) for source, file in selection.files if file.path in candidates]
     is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in files}, is_pointer)
@@ -216,7 +234,7 @@ def worktree_source_tree(workspace: Workspace) -> SourceTree:
         entries.pop(path, None)
         file = workspace.root / path
         with suppress(OSError):  # deleted, unreadable, or a nested repository
-            # A listing requires ids of equal length.
+            # The file may have no blob, so a digest stands in for its ID. A listing requires IDs of equal length.
             oid = hashlib.sha256(_read_as_blob(file)).hexdigest()[: len(workspace.repository.null_oid)]
             entries[path] = TreeEntry(_SYMLINK_MODE if file.is_symlink() else _REGULAR_FILE_MODE, oid)
             on_disk[oid] = file
@@ -229,6 +247,7 @@ def worktree_source_tree(workspace: Workspace) -> SourceTree:
     head = workspace.head
     filtered = FilteredFiles(workspace.repository, workspace.objects, workspace.listing(head)) if head else None
     listing = _as_listing(entries)
+    # Uncommitted files may be decrypted, so the results of analyzing them must not be cached on disk.
     uncacheable = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
     return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=uncacheable)
 
@@ -246,6 +265,7 @@ def _may_be_decrypted(workspace: Workspace, uncommitted: Iterable[Path]) -> bool
 
 
 def _unit_inputs(unit: UnitContents, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
+    """Combine the selected files with their digests. Raises NYL-SOURCE-INPUT for a required Git LFS pointer."""
     files = []
     warnings = list(selection.warnings)
     paths: dict[str, list[str]] = {source: [] for source in unit.contents}
@@ -261,6 +281,7 @@ def _unit_inputs(unit: UnitContents, selection: InputSelection, digests: Mapping
             digest = digest_bytes(f"symlink {digest}".encode())
         is_unused = (source, file.path) in selection.unused
         files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
+        # A clone has the unused files anyway, whereas a private checkout must list them.
         if selection.is_private or not is_unused:
             paths[source].append(file.path)
     rendered = unit.unit.rendered
@@ -291,10 +312,15 @@ def _as_warning(unit: CheckedUnit, error: NylError) -> Diagnostic:
 
 
 def _lists_directories(files: InputFiles) -> bool:
+    """Return whether the globs are literal directories, such as an image's build context.
+
+    That is the case if `files.ignore` names ignore files, such as .dockerignore. The first one that exists applies.
+    """
     return bool(files.ignore)
 
 
 def _excluded_paths(content: Content, globs: Iterable[str]) -> frozenset[str]:
+    """Return the paths that the `!` globs exclude."""
     excluded: set[str] = set()
     for glob in globs:
         excluded.update(content.excluded_by(glob) or ())
@@ -308,7 +334,7 @@ def _match_globs(
     matches: dict[str, tuple[MatchedFile, ...]] = {}
     for glob in files.globs:
         excluded = None if _lists_directories(files) else content.excluded_by(glob)
-        if excluded is None:
+        if excluded is None:  # not a `!` glob
             matches[glob] = _match_glob(glob, files, content, tree, ignore_file)
             continue
         if not matches:
@@ -354,11 +380,16 @@ def _add_discovered(
     contents: Mapping[str, Content],
     found: DiscoveredInputs,
 ) -> None:
+    """Add the files that the driver has discovered to `selection`.
+
+    A path that cannot be an input raises an error if it is `required`, and is a warning if it is only `possible`.
+    """
     selection.has_outside_inputs |= found.has_outside_inputs
     selection.exclusion = selection.exclusion or found.exclusion
     source = files.source
     content = contents[source]
-    # Sources at the same commit share a checkout. Adding a file that one of them declares would only change the key.
+    # Sources at the same commit share a checkout, so the unit already gets a file that one of them has selected.
+    # Listing it under this source too would only change the execution key.
     already_selected: set[str] = set()
     for other, selected in selection.by_source.items():
         if contents[other].repository is content.repository and contents[other].commit == content.commit:
@@ -367,7 +398,7 @@ def _add_discovered(
         if path in found.required:
             selection.by_source[source][path] = content.file(path, files.submodules)
         elif files.submodules and path in content.entries.submodules:
-            # Earlier releases left such a submodule out of the key, so adding it would run the unit again.
+            # Earlier nyl versions left such a submodule out of the key, so adding it would run the unit again.
             selection.warnings.append(_as_warning(unit, _untracked_submodule(path)))
         else:
             selection.possible.add((source, path))

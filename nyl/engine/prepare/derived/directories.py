@@ -1,6 +1,15 @@
 """Add the directories that a unit requires, as with Terragrunt's `dependency` blocks, to its `dependsOn`.
 
-The driver names the directories, and this module finds their units. It reads no state and starts no deployment tool.
+Suppose that the files of `app` contain `dependency "net" { config_path = "../net" }`:
+
+1. The driver reports the block as a *link*, whose `target` is the directory, or None if it is known only at run time.
+2. This module finds the directory's *owners*, the units with that `source.path`. It searches the other environments
+   only if that of `app` has none. A `UnitAddress` whose `environment` is None is in the consumer's own environment.
+3. With one owner, `app` gets the entry `{unit: net, rerun: true}`, so it waits for `net` and runs again after it.
+   Otherwise it gets a warning, and is deployed without the dependency.
+
+*Written* dependencies are those in the user's spec: `dependsOn` and references to other units. This module reads no
+state and starts no deployment tool.
 """
 
 from collections import defaultdict
@@ -26,23 +35,24 @@ _ADOPT = Sentence("if nyl should manage that directory, restore or enable its un
 
 
 class DirectoryEdges:
-    """The dependencies on directories in one version of a project."""
+    """Derives the dependencies on directories in one commit or working tree. `add` is the entry point."""
 
     def __init__(self, sources: AnalyzedSources) -> None:
         self.sources = sources
         self.problems = Problems()
-        """The errors that may have hidden an edge from `add`."""
+        """The errors that may have hidden a dependency from `add`. The caller decides whether to raise them."""
         self._project = sources.project
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
         self._render_errors = Problems()
+        # These cache the `_find_` methods of the same names.
         self._units_by_directory = cache(self._find_units_by_directory)
         self._links = cache(self._find_links)
         self._written_environments = cache(self._find_written_environments)
         self._possible_environments = cache(self._find_possible_environments)
 
     def add(self, environment: Environment, rendering: Rendering) -> Rendering:
-        """Return a rendering with the derived entries, and with a warning for each dependency that gets none."""
+        """Return an environment's rendered units with the derived entries, and a warning for each unmatched link."""
         self._environments[environment.name] = environment
         self._renderings[environment.name] = rendering
         units = dict(rendering.units)
@@ -57,7 +67,7 @@ class DirectoryEdges:
         return replace(rendering, units=units, warnings=tuple(warnings))
 
     def readers(self, environment: Environment, directory: str | None) -> Iterator[RenderedUnit]:
-        """Yield the units of an environment that have a directory in their `DEPENDENCY_DIRECTORIES`."""
+        """Yield the units of an environment that protect a directory, as `_resolve_links` describes."""
         for unit in self.add(environment, self._rendering(environment.name)).units.values():
             if directory in unit.spec.get(DEPENDENCY_DIRECTORIES, ()):
                 yield unit
@@ -65,6 +75,12 @@ class DirectoryEdges:
     def _resolve_links(
         self, environment: str, unit: RenderedUnit, links: Sequence[Link]
     ) -> tuple[RenderedUnit, list[Diagnostic]]:
+        """Return the unit with an entry for each link's producer, and the warnings for the links without one.
+
+        A directory is *protected* if it gets no entry, or if nyl finds its owner in another environment. It is then
+        stored in the spec field `DEPENDENCY_DIRECTORIES`, which stops the teardown of that directory's unit. Deleting
+        the producer's unit file would otherwise remove both the dependency and the protection.
+        """
         listed = [address.seen_from(environment) for address in unit.depends_on]
         producers: list[UnitAddress] = []
         protected_directories: set[str] = set()
@@ -74,6 +90,7 @@ class DirectoryEdges:
             if directory is None:
                 continue
             owners = self._owners_of(environment, directory)
+            # The user can choose among several owners by listing one in `dependsOn`.
             listed_owners = [address for address in listed if self._directory_of(environment, address) == directory]
             if listed_owners:
                 producers += listed_owners
@@ -89,6 +106,8 @@ class DirectoryEdges:
             if owner.environment is not None:
                 protected_directories.add(directory)
 
+        # The warning for an unknown directory advises listing its unit in `dependsOn`. Every entry that no other link
+        # explains is therefore treated as such a producer.
         if unknown_links := [link for link in links if link.target is None]:
             unmatched_entries = [address for address in listed if address not in producers]
             producers += unmatched_entries
@@ -101,25 +120,26 @@ class DirectoryEdges:
     def _obstacle(
         self, environment: str, unit: str, directory: str, owners: Sequence[UnitAddress]
     ) -> tuple[str, str] | None:
-        """Return why a directory gets no edge and the fix, or None if it gets one to its only candidate."""
+        """Return why a unit cannot wait for a directory's owner, and the fix. Return None if it can."""
         if not owners:
             return f"no enabled unit has the `source.path` {directory or '.'}", _ADOPT
         if len(owners) > 1:
             return f"{directory or '.'} belongs to {enumerated([str(address) for address in owners])}", _WRITE_ENTRY
         [producer] = owners
         if producer.environment is None:
-            # A written order decides a cycle, which a condition that nyl cannot evaluate may only seem to close.
+            # A block counts even if nyl cannot evaluate its `enabled`, so it may only seem to close a cycle. If the
+            # user has written the opposite order, that order wins.
             if unit in reachable(producer.unit, lambda name: self._written_local_producers(environment, name)):
                 return f"the spec of {producer} makes it wait for {unit}", _REMOVE_ENTRY
             return None
         if producer.environment in self._written_environments(environment):
-            return None
+            return None  # The environment already waits for that one.
         if environment in reachable(producer.environment, self._possible_environments):
             return f"the environments {environment} and {producer.environment} would wait for each other", _WRITE_ENTRY
         return None
 
     def _report_render_errors(self) -> None:
-        """A unit that does not render may be the missing one."""
+        """Add the errors from `_rendering` to `problems`, because an invalid unit may be the missing owner."""
         try:
             self._render_errors.raise_any()
         except NylError as error:
@@ -141,11 +161,12 @@ class DirectoryEdges:
         return [address.unit for address in addresses if address.environment is None]
 
     def _find_written_environments(self, environment: str) -> set[str]:
+        """Return the other environments that an environment waits for because of written dependencies."""
         units = self._rendering(environment).units.values()
         return environments_of(address for unit in units for address in self._written_producers(environment, unit))
 
     def _find_possible_environments(self, environment: str) -> set[str]:
-        """Return the environments that one would wait for if no edge were left out to avoid a cycle."""
+        """Return the environments that an environment would wait for if no link were left out to avoid a cycle."""
         environments = set(self._written_environments(environment))
         for name in self._rendering(environment).units:
             links = self._links(environment, name)
@@ -172,6 +193,7 @@ class DirectoryEdges:
             return error
 
     def _rendering(self, name: str) -> Rendering:
+        """Return an environment's units as `add` received them, or else render its valid units."""
         if name not in self._environments:
             return Rendering({})
         if name not in self._renderings:
@@ -182,7 +204,10 @@ class DirectoryEdges:
 def _with_entries(
     unit: RenderedUnit, listed: Sequence[UnitAddress], producers: Sequence[UnitAddress], directories: Iterable[str]
 ) -> RenderedUnit:
-    """Give each producer an entry with `rerun: true`. A written entry keeps its place, and its own `rerun`."""
+    """Give each producer a `dependsOn` entry with `rerun: true`, and store the protected `directories`.
+
+    `listed` has the address of each existing entry. Such an entry keeps its position, and its `rerun` if it sets one.
+    """
     entries = [
         _with_rerun(entry) if address in producers else entry
         for address, entry in zip(listed, unit.spec.get("dependsOn", ()), strict=True)

@@ -1,6 +1,14 @@
-"""Make a unit follow the units whose resources it reads, as a module does with `terraform_remote_state`.
+"""Make a unit run after the units whose resources it reads, as a module does with `terraform_remote_state`.
 
-No unit declares these dependencies, and the project may work without them. A read that matches no unit, or that
+Suppose that `app` reads the Terraform state of `network`. The driver reports that block as a *link*, whose `target`
+names the *resource*, here the state's location, or is None if nyl cannot determine it. The resource's *owner* is the
+unit that provides it. `app` then *follows* `network`: it waits for it, and runs again after it.
+
+*Required* producers are those that a unit has without these links, as from `dependsOn` or a reference. *Possible* ones
+also include the owners of its links, and serve to find cycles. A *local* producer is in the consumer's environment, and
+has a `UnitAddress` whose `environment` is None.
+
+No unit declares these dependencies, and the project may work without them. A link that matches no unit, or that
 contradicts the order of the project, is therefore only a warning.
 """
 
@@ -37,6 +45,7 @@ class ResourceEdges:
         self._directories = DirectoryEdges(sources)
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
+        # These cache the `_find_` methods of the same names.
         self._links = cache(self._find_links)
         self._units_by_resource = cache(self._find_units_by_resource)
         self._sensitive_outputs = cache(self._find_sensitive_outputs)
@@ -46,7 +55,10 @@ class ResourceEdges:
         self._possible_environments = cache(self._find_possible_environments)
 
     def add(self, environment: Environment, rendering: Rendering) -> Rendering:
-        """Return a rendering with the inferred entries and warnings. It must have its `DirectoryEdges` already."""
+        """Return an environment's rendered units with their inferred dependencies and warnings, and remember the input.
+
+        Call `DirectoryEdges.add` on `rendering` first, so that its entries count as required producers.
+        """
         self._environments[environment.name] = environment
         self._renderings[environment.name] = rendering
         links_by_unit = self._links(environment.name)
@@ -79,7 +91,7 @@ class ResourceEdges:
         """Return the names of the sensitive outputs of every unit whose resources a unit may read."""
         names: set[str] = set()
         for link in self._links(environment).get(name, ()):
-            # If a link matches no unit, its warning advises to list the producer in `dependsOn`.
+            # A link without an owner has a warning that advises listing its producer in `dependsOn`, so look there.
             producers = self._owners_of(environment, link) or self._rendering(environment).units[name].depends_on
             for producer in producers:
                 names.update(self._sensitive_outputs(producer.environment or environment, producer.unit))
@@ -110,7 +122,8 @@ class ResourceEdges:
     def _unmatched_warnings(
         self, environment: str, unit: RenderedUnit, matched: Mapping[UnitAddress, Link], links: Sequence[Link]
     ) -> Iterator[Diagnostic]:
-        # Each `rerun` entry that no other link explains is the answer to one of these warnings.
+        # The warning advises adding the producer to `dependsOn` with `rerun`. It is omitted once there are as many
+        # such entries, apart from those of matched links, as unmatched resources.
         manual_producers = _producers_with_rerun_field(environment, unit) - matched.keys()
         unmatched_resources = {link.target or link.name for link in links}
         if len(manual_producers) >= len(unmatched_resources):
@@ -141,7 +154,8 @@ class ResourceEdges:
         cause = f"{unit} and {producer} would wait for each other"
         if self._waits_anyway(environment, producer, unit):
             return cause, _BREAK_CYCLE
-        # Keeping one edge of the cycle would be a guess. If it is wrong, a failed reader blocks the unit that it needs.
+        # Links close the cycle, and keeping one of them would be a guess. If it is wrong, a failed reader blocks the
+        # unit that it needs.
         if unit in reachable(producer, partial(self._possible_local_producers, environment)):
             return cause, _CHOOSE_ORDER
         return None
@@ -154,7 +168,10 @@ class ResourceEdges:
         return _local_units(self._required_producers(environment).get(unit, ()))
 
     def _has_later_stage(self, producer: str, consumer: str) -> bool:
-        """Return whether the stages list one environment after another. An unlisted producer can move forward."""
+        """Return whether the GitHub workflows deploy the environment `producer` after `consumer`.
+
+        `github.stages` in nyl.toml lists that order. A producer that it does not list can move to an earlier stage.
+        """
         if producer not in self._environments or self._environments[consumer].is_preview:
             return False
         stages = self.project.config.github.stages
@@ -184,13 +201,13 @@ class ResourceEdges:
         return owners
 
     def _find_required_producers(self, environment: str) -> dict[str, list[UnitAddress]]:
-        """Return the producers that each unit has anyway, including the references that its driver adds."""
+        """Return the required producers of each unit, including the references that its driver adds to the spec."""
         driver_of = self._sources.driver_of
         expanded, _ = expand_units(environment, self._rendering(environment), driver_of, self.project, Problems())
         return {name: named_producers(environment, unit, driver_of(unit)) for name, unit in expanded.units.items()}
 
     def _find_possible_local_producers(self, environment: str, unit: str) -> set[str]:
-        """Return the units of its environment that one requires, or reads without contradicting the written order."""
+        """Return a unit's required local producers, and its links' local owners unless they wait for it anyway."""
         required = self._required_local_producers(environment, unit)
         links = self._links(environment).get(unit)
         if links is None:
@@ -204,7 +221,7 @@ class ResourceEdges:
         return environments_of(address for producers in by_unit.values() for address in producers)
 
     def _find_possible_environments(self, environment: str) -> set[str]:
-        """Return the environments that one would wait for if no edge were left out to avoid a cycle."""
+        """Return the environments that an environment would wait for if no link were left out to avoid a cycle."""
         read: set[str] = set()
         for name, links in self._links(environment).items():
             matched, _ = self._match(environment, self._rendering(environment).units[name], links)
@@ -229,6 +246,7 @@ def _local_units(addresses: Iterable[UnitAddress]) -> set[str]:
 
 
 def _with_unmatched_resources(unit: RenderedUnit, links: Iterable[Link]) -> RenderedUnit:
+    """Store the links' resources in the spec. They may belong to a removed unit, whose teardown must then wait."""
     resources = sorted({link.target for link in links if link.target is not None})
     return replace(unit, spec={**unit.spec, DEPENDENCY_RESOURCES: resources}) if resources else unit
 
@@ -236,7 +254,11 @@ def _with_unmatched_resources(unit: RenderedUnit, links: Iterable[Link]) -> Rend
 def _with_followed_producer(
     environment: str, unit: RenderedUnit, producer: UnitAddress, *, is_required: bool
 ) -> RenderedUnit:
-    """Make a unit run after a producer, unless an entry of `dependsOn` already says whether it runs again."""
+    """Make a unit follow a producer, unless an entry of `dependsOn` already sets `rerun` for that producer.
+
+    `followed` makes the unit run again after it. Unless the producer is required, the unit must also wait: it gets an
+    entry in the spec's `dependsOn`, and the address in `depends_on`. `inferred` lists the entries added this way.
+    """
     if producer in _producers_with_rerun_field(environment, unit):
         return unit
     unit = replace(unit, followed=(*unit.followed, producer))

@@ -1,4 +1,13 @@
-"""Let drivers analyze the files that their units run, which may be pinned or in a submodule."""
+"""Let drivers analyze the files that their units run, so that nyl can derive dependencies from them.
+
+A unit's *source field*, such as `source: {path: live/app}`, names its directory. That is in the project's own tree,
+unless the field is *pinned* to a `revision`, possibly of another repository. `AnalyzedSources` opens the directory and
+calls the driver's hooks. For a Terragrunt unit:
+
+* `requires` returns a `Link` for each `dependency` block: its name, its location and its `target`, such as `live/net`.
+* `reads` returns a `Link` for each `terraform_remote_state` block, whose target is the location of a Terraform state.
+* `provides` returns the location of the unit's own Terraform state, which the links of other units may match.
+"""
 
 import os
 import posixpath
@@ -29,7 +38,7 @@ _T = TypeVar("_T")
 
 
 class _OpenedDirectory(Struct, frozen=True):
-    """Where a unit's directory is."""
+    """A unit's directory, as a path in a tree. Only a pinned source field sets `pinned_commit` and `url`."""
 
     tree: SourceTree
     path: str
@@ -38,10 +47,11 @@ class _OpenedDirectory(Struct, frozen=True):
 
 
 class AnalyzedSources:
-    """The files of one version of a project. Directories are named as by `qualified_directory`.
+    """Analyzes the units of one commit or working tree.
 
-    Without a workspace nothing is fetched, and dependencies in pinned sources and submodules are left out. The
-    project's `repository` then identifies its own URL.
+    A directory is named by its path from the repository root, or as `HOST/REPOSITORY//PATH` in another repository.
+    Without a `workspace` nothing is fetched, and dependencies in pinned sources and submodules are left out. Pass
+    `repository` in that case, so that the URL of the project's own repository is still recognized.
     """
 
     def __init__(
@@ -59,8 +69,9 @@ class AnalyzedSources:
         self._repository = workspace.repository if workspace else repository
         self._commit = tree.commit or (workspace.head if workspace else None)
         self._trees: dict[tuple[Repository, str, frozenset[str]], SourceTree] = {}
+        """By repository, commit, and the submodules whose files the tree includes."""
         self.unit_sources: dict[str, UnitSources] = {}
-        """By environment, the revisions that were resolved. A run must use the same commits, even if a branch moves."""
+        """Each environment's resolver of revisions. A run must use the same commits, even if a branch moves."""
 
     @classmethod
     def at(cls, workspace: Workspace, project: Project, commit: str) -> Self:
@@ -142,7 +153,7 @@ class AnalyzedSources:
     def _open_directory(
         self, environment: Environment, unit: RenderedUnit, source: SourceField
     ) -> _OpenedDirectory | None:
-        """Locate a source, or return None if that needs a fetch and there is no workspace. Raises NylError."""
+        """Open a field's directory, or return None if it is pinned and nothing can be fetched. Raises NylError."""
         if source.revision is None:
             return _OpenedDirectory(self._tree, rooted(self.project.folder, source.path))
         workspace = self._workspace
@@ -150,6 +161,7 @@ class AnalyzedSources:
             return None
         repositories = self.project.repositories
         url = repository_url(source, repositories, unit.location)
+        # An environment keeps its first resolver, which remembers the commit of each revision.
         new_resolver = UnitSources(workspace, environment, Source(self._commit), repositories)
         resolver = self.unit_sources.setdefault(environment.name, new_resolver)
         content = resolver.content(url, source)
@@ -164,6 +176,7 @@ class AnalyzedSources:
     def _requires_with_submodules(
         self, unit: RenderedUnit, requires: Callable[[UnitDirectory], Links], opened: _OpenedDirectory
     ) -> tuple[Link, ...]:
+        """Call `requires`, and repeat that with the files of the submodules that it reports, until none is new."""
         links = self._analyze(unit, requires, opened.tree, opened.path) or Links()
         workspace = self._workspace
         if workspace is None or self._commit is None:
@@ -181,6 +194,7 @@ class AnalyzedSources:
     def _analyze(
         self, unit: RenderedUnit, analyze: Callable[[UnitDirectory], _T], tree: SourceTree, path: str
     ) -> _T | None:
+        """Call a driver's hook, or return None if the directory's symlinks cannot be resolved inside the tree."""
         resolved = tree.resolve(path).path
         if resolved is None:
             return None
@@ -196,7 +210,7 @@ def _in_repository(url: str | None, link: Link) -> Link:
 
 def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, submodules: Set[str]) -> SourceTree:
     """Return a tree in which some submodules are directories. One that is unavailable stays a submodule."""
-    assert content.clones is not None
+    assert content.clones is not None  # only the working tree has none
     entries = dict(tree.entries.items())
     repository_of_blob: dict[str, Repository] = {}
     existing = sorted(submodules & tree.entries.keys())
@@ -218,5 +232,6 @@ def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, su
                 blobs |= objects.read_many([oid])
         return blobs
 
+    # A `TreeListing` is built from sorted `<mode> <oid> TAB <path> NUL` records.
     records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
     return tree.with_entries(TreeListing(os.fsencode("".join(records))), read_blobs)
