@@ -37,7 +37,7 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
         prepared = _prepare(invocation, ledger, commit)
     except NylError as error:
         return Corrections(warnings=(_warning(preview, None, error),))
-    foreign = ForeignProducers(invocation.states, invocation.workspace.worktree.declared, {})
+    other_environments = ForeignProducers(invocation.states, invocation.workspace.worktree.declared, preceding={})
     declared = {name: unit for unit in prepared.units.values() for name in unit.rendered.former_names}
     declared.update(prepared.units)
     documents = dict[str, DesiredUnit]()
@@ -48,7 +48,8 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
         if unit is None or not _can_replace(unit, recorded):
             continue
         try:
-            documents[name] = _resolve(prepared, unit, recorded, _Values(ledger, foreign, unit, recorded))
+            values = _Values(ledger, other_environments, unit, recorded)
+            documents[name] = _corrected(prepared, unit, recorded, values)
         except NylError as error:
             warnings.append(_warning(preview, name, error))
     return Corrections(documents, tuple(warnings))
@@ -58,7 +59,7 @@ class _Values(Struct, frozen=True):
     """Reads the references of one corrected unit."""
 
     ledger: Ledger
-    foreign: ForeignProducers
+    other_environments: ForeignProducers
     unit: CheckedUnit
     recorded: DesiredUnit
 
@@ -67,7 +68,7 @@ class _Values(Struct, frozen=True):
         try:
             return self._producer(reference.producer.seen_from(self.ledger.snapshot.environment)).value(reference)
         except NylError:
-            if self._is_recorded(reference):
+            if self._has_recorded_value(reference):
                 return get(self.recorded.resolved_spec, reference.pointer)
             raise
 
@@ -77,11 +78,11 @@ class _Values(Struct, frozen=True):
             provenance = self.ledger.provenance_of(address.unit)
             if observed and observed.receipt and provenance:
                 return ProducerReceipt(observed.receipt, provenance, self.ledger.artifact)
-        elif isinstance(found := self.foreign(address), ProducerReceipt):
+        elif isinstance(found := self.other_environments(address), ProducerReceipt):
             return found
         raise NylError(Code.VALUE_UNRESOLVED, f"{address} is not up to date.", "remove the reference")
 
-    def _is_recorded(self, reference: Reference) -> bool:
+    def _has_recorded_value(self, reference: Reference) -> bool:
         if reference.pointer not in self.recorded.provenance:
             return False
         return bool(get(self.recorded.spec, reference.pointer) == get(self.unit.rendered.spec, reference.pointer))
@@ -91,16 +92,16 @@ def _prepare(invocation: Invocation, ledger: Ledger, commit: str) -> PreparedEnv
     """Render the preview with the commit's version of its template. Raises NylError."""
     workspace = invocation.workspace
     name = ledger.snapshot.environment
-    record = ledger.snapshot.record.preview
-    assert record is not None
-    recorded = workspace.worktree.environments[name]
-    if template := workspace.project_at(commit).templates.get(record.template):
-        record = replace(record, labels=template.labels, spec=template.spec)
-    workspace.use_previews({name: preview_environment(name, record)})
+    preview = ledger.snapshot.record.preview
+    assert preview is not None
+    recorded_environment = workspace.worktree.environments[name]
+    if template := workspace.project_at(commit).templates.get(preview.template):
+        preview = replace(preview, labels=template.labels, spec=template.spec)
+    workspace.use_previews({name: preview_environment(name, preview)})
     try:
         return invocation.prepare_at(name, commit)
     finally:
-        workspace.use_previews({name: recorded})
+        workspace.use_previews({name: recorded_environment})
 
 
 def _can_replace(unit: CheckedUnit, recorded: DesiredUnit) -> bool:
@@ -110,17 +111,19 @@ def _can_replace(unit: CheckedUnit, recorded: DesiredUnit) -> bool:
     return rendered.kind != SCRIPT_KIND or "teardown" in rendered.spec
 
 
-def _resolve(prepared: PreparedEnvironment, unit: CheckedUnit, recorded: DesiredUnit, values: _Values) -> DesiredUnit:
-    """Raises NylError, also if the corrected teardown would delete other resources than the recorded one."""
+def _corrected(prepared: PreparedEnvironment, unit: CheckedUnit, recorded: DesiredUnit, values: _Values) -> DesiredUnit:
     spec = unit.rendered.spec
-    if unit.is_script and (left := sorted({*recorded.spec.get("claims", ())} - {*spec.get("claims", ())})):
-        raise NylError(Code.RESOURCE_CHANGED, f"It does not claim {enumerated(left)}.", "restore `spec.claims`")
+    if unit.is_script:
+        dropped = sorted({*recorded.spec.get("claims", ())} - {*spec.get("claims", ())})
+        if dropped:
+            raise NylError(Code.RESOURCE_CHANGED, f"It does not claim {enumerated(dropped)}.", "restore `spec.claims`")
     if unit.rendered.kind == PUBLICATION_KIND and prepared.rendered.source_project:
         from nyl.units.publication.copies import check_same_place
 
         check_same_place(recorded.spec, prepared.rendered.source_project.project)
     resolved = substitute(spec, {reference.pointer: values.of(reference) for reference in unit.references})
-    completion = completions(prepared.name, prepared.rendered.source_project)(unit, resolved)
+    complete = completions(prepared.name, prepared.rendered.source_project)
+    completion = complete(unit, resolved)
     assert completion is not None
     return replace(
         recorded,

@@ -30,14 +30,14 @@ from nyl.engine.previews.records import combined, write_record
 from nyl.engine.previews.revival import (
     commands_losing_claims,
     renamed_commands,
-    replace_losing,
-    replace_renamed,
+    request_claim_teardowns,
+    request_renamed_teardowns,
     revive,
 )
 from nyl.engine.rules.approvals import ApproverLookup
 from nyl.engine.rules.attempts import for_teardown
 from nyl.engine.rules.previews import DeployedScript, replaced_teardown_warning
-from nyl.engine.run.transaction import Transaction
+from nyl.engine.run.transaction import LeaseHook, Transaction
 from nyl.project.loading.discovery import Project
 from nyl.project.resources import EnvironmentTemplate
 from nyl.project.units import PUBLICATION_KIND, SCRIPT_KIND, RenderedUnit
@@ -56,16 +56,16 @@ def deploy_preview(
     preview = PreviewReport(name)
     try:
         check_name(states, name)
-        if existing := states.preview(name):
-            preview = describe_preview(existing[1])
-        section = _deploy(states, request, lookup, template, existing[1] if existing else None)
+        if existing := _read_state(states, name):
+            preview = describe_preview(existing)
+        section = _deploy(states, request, lookup, template, existing)
     except NylError as error:
         section = EnvironmentReport.failed(name, error)
-    if name in workspace.worktree.environments.keys() - workspace.worktree.declared.keys():
+    may_have_changed = name in workspace.worktree.environments and name not in workspace.worktree.declared
+    if may_have_changed:
         with suppress(NylError):  # the section reports an unavailable or unreadable state
-            states.invalidate()
-            current = states.preview(name)
-            preview = describe_preview(current[1]) if current else PreviewReport(name)
+            current = _fetch_state(states, name)
+            preview = describe_preview(current) if current else PreviewReport(name)
     diagnostics = with_missing_producers(states, section)
     return Report(ReportKind.RECONCILE, (replace(section, diagnostics=diagnostics, preview=preview),))
 
@@ -74,13 +74,13 @@ def _deploy(
     states: States,
     request: ReconcileRequest,
     lookup: ApproverLookup | None,
-    wanted: str | None,
+    template_name: str | None,
     existing: StateSnapshot | None,
 ) -> EnvironmentReport:
     workspace = states.workspace
     (name,) = request.selection.names
     commit = head_commit(workspace)
-    template = _template(workspace.project_at(commit), wanted, existing)
+    template = _template(workspace.project_at(commit), template_name, existing)
     problems = _problems(workspace, commit, template, name)
     if any(problem.severity is Severity.ERROR for problem in problems):
         return EnvironmentReport(name, diagnostics=problems)
@@ -90,7 +90,7 @@ def _deploy(
     if existing is None:
         _create(states, request, record)
     else:
-        _check_copy(existing, project)
+        _check_publication_unmoved(existing, project)
 
     environment = workspace.worktree.environments[name]
     declared = {unit.name for unit in project.selected(environment)}
@@ -98,36 +98,49 @@ def _deploy(
 
     def renew(transaction: Transaction, session: Session) -> None:
         _check_template(session.snapshot, template.name)
-        _check_copy(session.snapshot, project)
+        _check_publication_unmoved(session.snapshot, project)
         renewed = replace(record, expires_at=workspace.clock.now() + template.ttl)
         write_record(transaction, session, "preview-up", renewed, (commit,), partial(revive, declared=declared))
 
     request = replace(request, deletions=replace(request.deletions, teardown=True))
-    first = _tear_down_losing(states, request, lookup, record, units, existing) if existing else None
-    if first is not None and first.run is None and not _was_removed(first):
-        return first  # Deploying now would forget the old teardowns.
-    (section,) = reconcile(workspace, request, lookup, renew).environments
-    if _was_removed(section):  # by the holder of the lease that this run waited for
-        _create(states, request, record)
-        (section,) = reconcile(workspace, request, lookup, renew).environments
-    if _was_removed(section):
-        raise changed_error(name, "removed")
-    if renamed := _renamed(states, section, declared):
-        removal = _tear_down_renamed(workspace, _approving(request, renamed), lookup, declared)
-        again = reconcile(workspace, _approving(request, declared), lookup, renew).environments[0]
-        section = combined(combined(section, removal), again)
-    # A run does not recreate a unit that it has torn down, as after a change of kind or an interrupted removal.
-    elif section.exit_hints and not any(row.verdict in (Result.FAILED, Result.UNCERTAIN) for row in section.units):
+    claim_section = _tear_down_for_lost_claims(states, request, lookup, record, units, existing) if existing else None
+    if claim_section is not None and claim_section.run is None and not _was_removed(claim_section):
+        return claim_section
+    section = _reconcile(states, request, lookup, record, renew)
+    if renamed := _renamed_in(states, section, declared):
+        teardown_section = _tear_down_renamed(workspace, _with_approvals_of(request, renamed), lookup, declared)
+        redeployed = reconcile(workspace, _with_approvals_of(request, declared), lookup, renew).environments[0]
+        section = combined(combined(section, teardown_section), redeployed)
+    elif _needs_recreation(section):
         section = combined(section, reconcile(workspace, request, lookup).environments[0])
-    if first is not None:
-        section = combined(first, section)
+    if claim_section is not None:
+        section = combined(claim_section, section)
+
     # Units are expected to leave a preview, and their results show the teardowns.
-    kept = (each for each in section.diagnostics if each.code is not Code.PLAN_UNITS_LEAVING)
-    replaced = _replaced_teardowns(existing, units, section) if existing else ()
-    return replace(section, diagnostics=(*problems, *kept, *replaced), leaving=())
+    diagnostics = (each for each in section.diagnostics if each.code is not Code.PLAN_UNITS_LEAVING)
+    forgotten = _forgotten_teardown_warnings(existing, units, section) if existing else ()
+    return replace(section, diagnostics=(*problems, *diagnostics, *forgotten), leaving=())
 
 
-def _tear_down_losing(
+def _reconcile(
+    states: States, request: ReconcileRequest, lookup: ApproverLookup | None, record: PreviewRecord, renew: LeaseHook
+) -> EnvironmentReport:
+    (name,) = request.selection.names
+    (section,) = reconcile(states.workspace, request, lookup, renew).environments
+    if _was_removed(section):
+        _create(states, request, record)
+        (section,) = reconcile(states.workspace, request, lookup, renew).environments
+    if _was_removed(section):
+        raise changed_error(name, how="removed")
+    return section
+
+
+def _needs_recreation(section: EnvironmentReport) -> bool:
+    has_failure = any(row.verdict in (Result.FAILED, Result.UNCERTAIN) for row in section.units)
+    return bool(section.exit_hints) and not has_failure
+
+
+def _tear_down_for_lost_claims(
     states: States,
     request: ReconcileRequest,
     lookup: ApproverLookup | None,
@@ -135,37 +148,33 @@ def _tear_down_losing(
     units: Mapping[str, RenderedUnit],
     snapshot: StateSnapshot,
 ) -> EnvironmentReport | None:
-    """Tear down the Commands that give up a claim, in a run that executes no unit. Return None if there are none."""
     workspace = states.workspace
 
-    def run(names: frozenset[str]) -> EnvironmentReport:
+    def tear_down(names: frozenset[str]) -> EnvironmentReport:
         def request_teardowns(transaction: Transaction, session: Session) -> None:
             _check_template(session.snapshot, record.template)
-            wish = TeardownRequested(str(transaction.identity), workspace.clock.now(), "claims changed")
-            changes = partial(replace_losing, names=names, request=wish)
+            teardown_request = TeardownRequested(str(transaction.identity), workspace.clock.now(), "claims changed")
+            changes = partial(request_claim_teardowns, names=names, request=teardown_request)
             write_record(transaction, session, "preview-up", record, (record.source_commit,), changes)
 
         deletions = replace(request.deletions, only=True, dependents=True, scope=names)
-        limited = replace(_approving(request, names), deletions=deletions)
+        limited = replace(_with_approvals_of(request, names), deletions=deletions)
         return reconcile(workspace, limited, lookup, request_teardowns).environments[0]
 
     started = (document for ref in snapshot.runs.values() for document in ref.desired.values())
     if any(document.unit.kind == SCRIPT_KIND and "claims" in document.spec for document in started):
-        # The claims of an unfinished run reach the state only with its import.
-        imported = run(frozenset())
-        states.invalidate()
-        state = states.preview(snapshot.environment)
-        if imported.run is None or state is None:
-            return imported
-        snapshot = state[1]
-    losing = commands_losing_claims(snapshot, units)
-    return run(losing) if losing else None
+        import_section = tear_down(frozenset())
+        after_import = _fetch_state(states, snapshot.environment)
+        if import_section.run is None or after_import is None:
+            return import_section
+        snapshot = after_import
+    losing_claims = commands_losing_claims(snapshot, units)
+    return tear_down(losing_claims) if losing_claims else None
 
 
-def _replaced_teardowns(
+def _forgotten_teardown_warnings(
     before: StateSnapshot, units: Mapping[str, RenderedUnit], section: EnvironmentReport
 ) -> Iterator[Diagnostic]:
-    """Warn about the Commands whose new receipt has made nyl forget an earlier teardown."""
     for row in section.units:
         if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
             continue
@@ -177,12 +186,11 @@ def _replaced_teardowns(
                 yield warning
 
 
-def _renamed(states: States, section: EnvironmentReport, declared: Set[str]) -> Set[str]:
+def _renamed_in(states: States, section: EnvironmentReport, declared: Set[str]) -> Set[str]:
     if not any(row.stop and row.stop.cause is Cause.SHARED_RESOURCES for row in section.units):
         return frozenset()
-    states.invalidate()
-    state = states.preview(section.environment)
-    return renamed_commands(state[1], declared).keys() if state else frozenset()
+    snapshot = _fetch_state(states, section.environment)
+    return renamed_commands(snapshot, declared).keys() if snapshot else frozenset()
 
 
 def _tear_down_renamed(
@@ -193,43 +201,60 @@ def _tear_down_renamed(
     def request_teardowns(transaction: Transaction, session: Session) -> None:
         record = session.snapshot.record.preview
         assert record is not None
-        wish = TeardownRequested(str(transaction.identity), workspace.clock.now(), "renamed")
-        changes = partial(replace_renamed, declared=declared, request=wish)
+        teardown_request = TeardownRequested(str(transaction.identity), workspace.clock.now(), "renamed")
+        changes = partial(request_renamed_teardowns, declared=declared, request=teardown_request)
         write_record(transaction, session, "preview-up", record, changes=changes)
 
     request = replace(request, deletions=replace(request.deletions, only=True))
     return reconcile(workspace, request, lookup, request_teardowns).environments[0]
 
 
-def _approving(request: ReconcileRequest, units: Set[str]) -> ReconcileRequest:
-    """Keep only the approvals of these units, because a run rejects those of units that it does not process."""
-    kept = tuple(each for each in request.approval.units if each.partition("=")[0].rpartition("/")[2] in units)
-    return replace(request, approval=replace(request.approval, units=kept))
+def _with_approvals_of(request: ReconcileRequest, units: Set[str]) -> ReconcileRequest:
+    kept: list[str] = []
+    for approval in request.approval.units:
+        address, _, _digest = approval.partition("=")
+        _environment, _, unit = address.rpartition("/")
+        if unit in units:
+            kept.append(approval)
+    return replace(request, approval=replace(request.approval, units=tuple(kept)))
+
+
+def _read_state(states: States, name: str) -> StateSnapshot | None:
+    found = states.preview(name)
+    if found is None:
+        return None
+    _store, snapshot = found
+    return snapshot
+
+
+def _fetch_state(states: States, name: str) -> StateSnapshot | None:
+    states.invalidate()
+    return _read_state(states, name)
 
 
 def _was_removed(section: EnvironmentReport) -> bool:
     return section.run is None and any(problem.code is Code.STATE_MISSING for problem in section.diagnostics)
 
 
-def _template(project: Project, wanted: str | None, existing: StateSnapshot | None) -> EnvironmentTemplate:
+def _template(project: Project, template_name: str | None, existing: StateSnapshot | None) -> EnvironmentTemplate:
     """Select a template. Raises NYL-PREVIEW-INVALID."""
     templates = project.templates
     recorded = existing.record.preview if existing else None
     if not templates:
         fix = "merge the branch that has one, or commit one; `nyl schema EnvironmentTemplate` prints its fields"
         raise NylError(Code.PREVIEW_INVALID, "HEAD declares no EnvironmentTemplate.", fix)
-    if wanted is None and recorded and recorded.template in templates:
-        wanted = recorded.template
-    if wanted is None and len(templates) > 1:
+    if template_name is None and recorded and recorded.template in templates:
+        template_name = recorded.template
+    if template_name is None and len(templates) > 1:
         fix = f"choose one with --template: {enumerated(sorted(templates))}"
         raise NylError(Code.PREVIEW_INVALID, "HEAD declares several EnvironmentTemplates.", fix)
-    wanted = next(iter(templates)) if wanted is None else wanted
-    if wanted not in templates:
-        fix = suggest(wanted, templates, "EnvironmentTemplate")
-        raise NylError(Code.PREVIEW_INVALID, f"EnvironmentTemplate {wanted} was not found at HEAD.", fix)
+    template_name = next(iter(templates)) if template_name is None else template_name
+    if template_name not in templates:
+        fix = suggest(template_name, templates, "EnvironmentTemplate")
+        raise NylError(Code.PREVIEW_INVALID, f"EnvironmentTemplate {template_name} was not found at HEAD.", fix)
     if existing:
-        _check_template(existing, wanted)
-    return templates[wanted]
+        _check_template(existing, template_name)
+    return templates[template_name]
 
 
 def _check_template(snapshot: StateSnapshot, template: str) -> None:
@@ -244,8 +269,7 @@ def _check_template(snapshot: StateSnapshot, template: str) -> None:
         )
 
 
-def _check_copy(snapshot: StateSnapshot, project: Project) -> None:
-    """Raise NYL-PREVIEW-INVALID if the commit moves the preview's tree, so that a teardown would miss the old one."""
+def _check_publication_unmoved(snapshot: StateSnapshot, project: Project) -> None:
     for documents in (snapshot.desired, *(run.desired for run in snapshot.runs.values())):
         for document in documents.values():
             if document.unit.kind == PUBLICATION_KIND and document.unit.uid:

@@ -7,6 +7,8 @@ import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
 
+from msgspec import Struct
+
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, NylError, Severity
 from nyl.core.exits import Exit
@@ -86,12 +88,19 @@ def prune_previews(workspace: Workspace, request: TeardownRequest) -> Report:
     for name, state in previews.items():
         if isinstance(state, NylError):
             sections.append(replace(EnvironmentReport.failed(name, state), preview=PreviewReport(name)))
-        elif _is_expired(workspace, state[1]):
-            section = _remove(states, replace(request, environment=name), state[1], expired_only=True)
+            continue
+        _store, snapshot = state
+        if _is_expired(workspace, snapshot):
+            section = _remove(states, replace(request, environment=name), snapshot, expired_only=True)
             sections.append(replace(section, diagnostics=tuple(map(_as_skipped, section.diagnostics))))
             if workspace.cancelled():
                 break
     return Report(ReportKind.TEARDOWN, tuple(sections), diagnostics=leftovers, operation=PRUNE)
+
+
+class _Refusals(Struct, frozen=True):
+    units: frozenset[str] = frozenset()
+    releasable: frozenset[str] = frozenset()
 
 
 class _Removal(TeardownRun):
@@ -105,15 +114,15 @@ class _Removal(TeardownRun):
         invocation: Invocation,
         request: TeardownRequest,
         environment: Environment,
-        refused: Mapping[str, bool],
+        refusals: _Refusals,
         *,
         expired_only: bool,
     ) -> None:
-        super().__init__(invocation, request, environment, Approvals(), None)
+        super().__init__(invocation, request, environment, Approvals(), approver=None)
         self._transaction = replace(self._transaction, on_lease=self._expire)
         self._expired_only = expired_only
-        self.refused = dict(refused)
-        self._corrected: Mapping[str, DesiredUnit] = {}
+        self.refusals = refusals
+        self._corrected_by_source: Mapping[str, DesiredUnit] = {}
         self._continuation = preview_command("down", self._name).with_options(
             source=request.source and shlex.quote(request.source), allow_incomplete=request.allow_incomplete
         )
@@ -125,13 +134,13 @@ class _Removal(TeardownRun):
             return
         # An `up` may have renewed the preview before this run took the lease.
         if self._expired_only:
-            raise changed_error(self._name, "renewed")
+            raise changed_error(self._name, how="renewed")
         write_record(transaction, session, _OPERATION, replace(record, expires_at=self._workspace.clock.now()))
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         desired = {name: _without_hold(document) for name, document in snapshot.desired.items()}
         unheld = replace(snapshot, desired=desired, dead_holds={})
-        self._ledger = load_ledger(self._transaction.store, unheld, {}, self._workspace.clock.now())
+        self._ledger = load_ledger(self._transaction.store, unheld, units={}, now=self._workspace.clock.now())
         self._units = frozenset(name for name, document in self._ledger.recorded.items() if document.unit.uid)
         permissions = Permissions(
             allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
@@ -140,9 +149,9 @@ class _Removal(TeardownRun):
         assert self._lifecycle.preview is not None
         if not self._request.allow_incomplete:
             self._lifecycle.preview.complete_removal = self._continuation
-        if commit := self._recorded.source_commit:
-            corrections = corrections_at(self._invocation, self._ledger, commit)
-            self._corrected = corrections.documents
+        if source_option := self._recorded.source_commit:
+            corrections = corrections_at(self._invocation, self._ledger, commit=source_option)
+            self._corrected_by_source = corrections.documents
             self._lifecycle.preview.corrected = corrections.documents
             self._warnings += corrections.warnings
         return self._lifecycle.facts
@@ -160,20 +169,23 @@ class _Removal(TeardownRun):
         self._report_doubtful_units()
         teardowns.decide()
         assert claims is not None
-        refused = (name for name, request in claims.requests.items() if request.error)
-        self.refused = {name: claims.is_owned_elsewhere(name) for name in refused if self._may_release(name)}
+        refused = [name for name, request in claims.requests.items() if request.error and self._may_release(name)]
+        releasable = frozenset(name for name in refused if claims.is_owned_elsewhere(name))
+        self.refusals = _Refusals(frozenset(refused), releasable)
 
     def _may_release(self, name: str) -> bool:
         """A claim such as `db/pr-7` is refused if `dev` renders it too, but the resource is still the preview's."""
-        if self._request.allow_incomplete or name not in self._corrected:
+        if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
-        return not adds_own_claim(self._corrected[name], self._ledger.recorded[name])
+        return not adds_own_claim(self._corrected_by_source[name], self._ledger.recorded[name])
 
     def _with_request(self, ledger: Ledger, name: str) -> DesiredUnit:
         observed = ledger.observed_of(name)
-        document = document_to_remove(ledger.recorded[name], observed, was_refused=name in self.refused)
-        versions = (self._corrected.get(name, document), *attempts_of(document, observed).versions)
-        destroys = any(map(self._lifecycle.kinds.tears_down, versions)) and not self.refused.get(name)
+        document = document_to_remove(ledger.recorded[name], observed, was_refused=name in self.refusals.units)
+        main_document = self._corrected_by_source.get(name, document)
+        failed_documents = attempts_of(document, observed).versions
+        has_teardown = any(map(self._lifecycle.kinds.tears_down, (main_document, *failed_documents)))
+        destroys = has_teardown and name not in self.refusals.releasable
         return with_removal_request(document, self._intent.requested, destroys=destroys)
 
 
@@ -184,7 +196,6 @@ def document_to_remove(recorded: DesiredUnit, observed: ObservedUnit | None, *, 
     """
     document = for_teardown(_with_failed_execution(recorded, observed), observed)
     if was_refused and observed is not None and observed.receipt is not None:
-        # A killed run may have recorded a backend that it was never allowed to use.
         return without_attempts(document, observed)
     return document
 
@@ -205,13 +216,18 @@ def _open_states(workspace: Workspace, name: str | None = None) -> States:
     except NylError:
         if name is None:
             raise
-        workspace.config = load_config(b"", FILE_NAME)
-        workspace.tolerate_invalid_resources()
-        state = States(workspace).preview(name)
-        if state and (record := state[1].record.preview):
-            workspace.config = workspace.config_at(SourceRemote(workspace).revision(record.source_commit))
+        _use_config_of_preview(workspace, name)
     workspace.tolerate_invalid_resources()
     return States(workspace)
+
+
+def _use_config_of_preview(workspace: Workspace, name: str) -> None:
+    workspace.config = load_config(b"", FILE_NAME)
+    workspace.tolerate_invalid_resources()
+    if state := States(workspace).preview(name):
+        _store, snapshot = state
+        if record := snapshot.record.preview:
+            workspace.config = workspace.config_at(SourceRemote(workspace).revision(record.source_commit))
 
 
 def _remove(
@@ -233,7 +249,7 @@ def _remove(
         # The state is the only record of the resources that remain, so a failed teardown keeps it.
         if section.exit is Exit.OK:
             _check_empty(states.store(environment), section)
-            _delete_refs(states, request, section.desired)
+            _delete_refs(states, request, expected_commit=section.desired)
             forget_preview(workspace.repository, name, snapshot)
             preview = replace(preview, removed=True, links={})
     except NylError as error:
@@ -250,49 +266,51 @@ def _tear_down(
     invocation = Invocation.unrendered(workspace, commit_identity(workspace, request.author), request.concurrency)
     invocation.checks_policies = False
     with closing(invocation.sources):
-        run = _Removal(invocation, request, environment, {}, expired_only=expired_only)
+        run = _Removal(invocation, request, environment, _Refusals(), expired_only=expired_only)
         section = run.report()
-        if not run.refused or run.ended_early:
+        if not run.refusals.units or run.ended_early:
             return section
-        # The second run releases the refused units whose resources belong to another environment.
-        second = _Removal(invocation, request, environment, run.refused, expired_only=True).report()
-    kept = (_kept_warning(environment.name, unit) for unit, is_foreign in sorted(run.refused.items()) if is_foreign)
+        second = _Removal(invocation, request, environment, run.refusals, expired_only=True).report()
+    kept = (_kept_warning(environment.name, unit) for unit in sorted(run.refusals.releasable))
     return combined(section, replace(second, diagnostics=(*kept, *second.diagnostics)))
 
 
 def _check_empty(store: StateStore, section: EnvironmentReport) -> None:
     """Raise NYL-PREVIEW-CHANGED if a unit remains. A teardown succeeds even if a new hold has stopped a unit."""
-    assert section.desired is not None
-    documents = store.access.documents.state(section.desired, section.desired).desired
+    commit = section.desired
+    assert commit is not None
+    documents = store.access.documents.state(desired_commit=commit, observed_commit=commit).desired
     if any(document.unit.uid for document in documents.values()):
-        raise changed_error(section.environment, "held a unit of")
+        raise changed_error(section.environment, how="held a unit of")
 
 
-def _delete_refs(states: States, request: TeardownRequest, expected: str | None) -> None:
+def _delete_refs(states: States, request: TeardownRequest, expected_commit: str | None) -> None:
     """Raise NYL-PREVIEW-CHANGED if a run has used the preview since its state was at `expected`."""
     workspace = states.workspace
     name = request.environment
     store = states.store_at(name, StateLocation.of_preview(name))
     identity = commit_identity(workspace, request.author)
     transaction = Transaction(workspace, store, _OPERATION, identity, request.wait_lease, imports=True)
-    if delete_refs(store.access, transaction.request, request.wait_lease, expected):
+    if delete_refs(store.access, transaction.request, request.wait_lease, expected_commit):
         return
     # If the state is gone, another removal has already deleted it.
     if store.access.look().state:
-        raise changed_error(name, "updated")
+        raise changed_error(name, how="updated")
 
 
 def _clean_up(states: States, request: TeardownRequest) -> EnvironmentReport:
     """Delete the refs of a command that outlived the preview's removal, or warn if they have results."""
     name = request.environment
-    tips = states.store_at(name, StateLocation.of_preview(name)).access.look()
-    late = () if tips.state else tuple(late_run_warnings(states, name, tips.commits))
-    if tips.commits and not (tips.state or late):
+    refs = states.store_at(name, StateLocation.of_preview(name)).access.look()
+    if refs.state:
+        return EnvironmentReport(name, preview=PreviewReport(name))
+    result_warnings = tuple(late_run_warnings(states, name, refs.commits))
+    has_leftover_refs = bool(refs.commits)
+    if has_leftover_refs and not result_warnings:
         with suppress(NylError):  # these refs expire, and the next `up` replaces them
-            _delete_refs(states, request, None)
-    if not tips.state:
-        forget_preview(states.workspace.repository, name)
-    return EnvironmentReport(name, diagnostics=late, preview=PreviewReport(name))
+            _delete_refs(states, request, expected_commit=None)
+    forget_preview(states.workspace.repository, name)
+    return EnvironmentReport(name, diagnostics=result_warnings, preview=PreviewReport(name))
 
 
 def _is_expired(workspace: Workspace, snapshot: StateSnapshot) -> bool:
@@ -303,7 +321,9 @@ def _is_expired(workspace: Workspace, snapshot: StateSnapshot) -> bool:
 def _with_failed_execution(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Releases up to 0.3.0 recorded no versions, and no claims that a killed run may have been refused."""
     attempts = attempts_of(document, observed)
-    if attempts.succeeded is None or attempts.versions or "claims" in document.spec:
+    if attempts.succeeded is None or attempts.versions:
+        return document
+    if "claims" in document.spec:
         return document
     return with_own_version(document, observed)
 

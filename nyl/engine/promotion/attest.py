@@ -84,23 +84,24 @@ def attest(
     attester = find_requester(workspace, identity, request.attester, environment, lookup)
     recorder = _Recorder(workspace, store, request, scope, attester)
     if not request.rejects_commit:
-        return operate_on(workspace, store, operation, recorder.change)
+        return operate_on(workspace, store, operation, recorder.store_result)
     try:
-        return operate_on(workspace, store, replace(operation, wait_lease=None), recorder.change)
+        return operate_on(workspace, store, replace(operation, wait_lease=None), recorder.store_result)
     except LeaseUnavailable as error:
         # A state that is being moved would lose a commit that arrives in the meantime.
         if error.holder.operation == "state-move":
-            return operate_on(workspace, store, operation, recorder.change)
+            return operate_on(workspace, store, operation, recorder.store_result)
+
     snapshot = store.read()
     actor = Actor(identity, new_id(), workspace.clock.now())
     store.check_project(snapshot)
     change = recorder.announcement(snapshot, actor)
-    landed = Landed(None, None)
+    landed = Landed(desired=None, observed=None)
     if not change.transition.empty:
         landed = announce(store.access, identity, transition_of(workspace, operation, change, actor), snapshot)
     if operation.wait_lease:
         with suppress(LeaseUnavailable):
-            operate_on(workspace, store, operation, recorder.change)
+            operate_on(workspace, store, operation, recorder.store_result)
             return report_of(operation, snapshot, change, landed)
     return report_of(operation, snapshot, replace(change, diagnostics=(_lease_warning(environment),)), landed)
 
@@ -113,8 +114,7 @@ class _Recorder:
     scope: str
     attester: Approver
 
-    def change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
-        """Store the result with the deployed receipts, or else announce a `fail` for a named commit."""
+    def store_result(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         request = self.request
         scope = self.scope
         try:
@@ -140,40 +140,43 @@ class _Recorder:
         stored = snapshot.attestations.get(scope)
         new = {request.name: self._attestation(actor)}
         merged = merge_results(stored, subject, new)
-        if merged is None and stored is not None and self._is_overruled(snapshot):
+        is_already_stored = merged is None
+        if is_already_stored and stored is not None and self._is_overruled(snapshot):
             merged = replace(stored, results={**stored.results, **new})
-        return self._change(DraftTransition(attestations={scope: merged} if merged else {}), {})
+        return self._describe(DraftTransition(attestations={scope: merged} if merged else {}), extra_fields={})
 
     def announcement(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Record a `fail` in a commit message. `SettledStates.announced_failure` reads it."""
-        request = self.request
         states = SettledStates(self.store, snapshot)
-        commit = _tested_commit(self.workspace, states, request.expect_revision or "")
+        commit = _tested_commit(self.workspace, states, self.request.expect_revision or "")
         self._check_declared(snapshot, commit)
-        results = (
-            result for result in EvidenceLog(states).results(self.scope, request.name) if result.commit == commit
-        )
-        newest = next(results, None)
-        result = self._attestation(actor)
+        is_recorded = self._has_recorded_failure(states, commit)
+        failure = self._attestation(actor)
         fields = {
-            "at": result.at.iso(),
-            "source": result.source,
-            "url": result.url,
+            "at": failure.at.iso(),
+            "source": failure.source,
+            "url": failure.url,
             "directory": self.store.access.paths.path,
         }
-        # A checkpoint's result has a negative position. It is not permanent, because its run may be discarded.
-        is_recorded = newest is not None and newest.failed and newest.position >= 0
         transition = DraftTransition(announces=not is_recorded, trailers={SOURCE_COMMIT: commit})
-        change = self._change(transition, {key: value for key, value in fields.items() if value})
+        change = self._describe(transition, extra_fields={key: value for key, value in fields.items() if value})
         return replace(
             change, count=f"{change.count} at {commit[:12]}", details={**change.details, "sourceCommit": commit}
         )
 
-    def _change(self, transition: DraftTransition, fields: Mapping[str, str]) -> StateChange:
+    def _has_recorded_failure(self, states: SettledStates, commit: str) -> bool:
+        results = EvidenceLog(states).results(self.scope, self.request.name)
+        newest = next((result for result in results if result.commit == commit), None)
+        if newest is None or not newest.failed:
+            return False
+        is_in_checkpoint = newest.position < 0
+        return not is_in_checkpoint
+
+    def _describe(self, transition: DraftTransition, extra_fields: Mapping[str, str]) -> StateChange:
         request = self.request
         scope = self.scope
         described = {**({"unit": scope} if scope else {}), "name": request.name, "result": request.result.value}
-        summary = {"attestation": {**described, **fields}, "requested": _requested(self.attester, request.reason)}
+        summary = {"attestation": {**described, **extra_fields}, "requested": _requested(self.attester, request.reason)}
         return StateChange(
             replace(transition, summary=summary),
             count=f"{scope_label(scope)}/{request.name}: {request.result}",
@@ -196,11 +199,14 @@ class _Recorder:
         scope = self.scope
         environment = snapshot.environment
         desired = snapshot.desired.get(scope)
-        declared = environment_names(snapshot.environment_record) if not scope else ()
-        declared += declared_names(desired.spec, external=True) if desired else ()
-        if name in declared or name in (
-            declared := (*declared, *_declared_at(self.workspace, commit, environment, scope))
-        ):
+        declared: tuple[str, ...] = ()
+        if scope == ENVIRONMENT_SCOPE:
+            declared += environment_names(snapshot.environment_record)
+        if desired:
+            declared += declared_names(desired.spec, external=True)
+        if name not in declared:
+            declared += _declared_at(self.workspace, commit, environment, scope)
+        if name in declared:
             return
         subject = f"Unit {scope} of {environment}" if scope else f"Environment {environment}"
         raise NylError(
@@ -317,7 +323,8 @@ def _check_revision(workspace: Workspace, snapshot: StateSnapshot, scope: str, t
         record_it = unrecorded_commit_fix(workspace.worktree, snapshot.environment)
         raise _stale(snapshot, scope, f"the recorded source commit is {deployed}, not {tested}", record_it)
     hold = snapshot.desired[scope].hold if scope else None
-    if hold is not None and hold.pending is not None:
+    is_change_held_back = hold is not None and hold.pending is not None
+    if is_change_held_back:
         raise _stale(snapshot, scope, "it is held at an earlier version")
 
 

@@ -72,7 +72,7 @@ class PromoteRequest(Struct, frozen=True):
         """Whether --revision or --state-revision was given."""
         return self.revision is not None or self.state_revision is not None
 
-    def names(self, record: PromotionRecord) -> bool:
+    def selects(self, record: PromotionRecord) -> bool:
         """Return whether --revision or --state-revision selects a record's version."""
         if self.state_revision is not None:
             return record.state.desired_commit.startswith(self.state_revision)
@@ -131,13 +131,14 @@ class Search(Struct, frozen=True, dict=True):
         previous = self.previous
         if not (request.names_state and previous and self.stages):
             return None
-        if previous.rollback and request.names(previous):
+        if previous.rollback and request.selects(previous):
             return previous
         # A newer commit is not a rollback, and searching for its record would read all of them.
-        named = self.newest
-        if named and self.stages.goes_back(named.settled.source_commit, previous.source_commit) is False:
-            return None
-        record = next(filter(request.names, self.stages.records(self.path)), None)
+        if named_state := self.newest:
+            is_older = self.stages.goes_back(named_state.settled.source_commit, previous.source_commit)
+            if is_older is False:
+                return None
+        record = next(filter(request.selects, self.stages.records(self.path)), None)
         if record and self.goes_back(record.source_commit, self.states.named(record.state.desired_commit)):
             return record
         return None
@@ -150,16 +151,14 @@ class Search(Struct, frozen=True, dict=True):
         target = self.stages.log(name).states.snapshot
         environment = self.stages.workspace.worktree.environments[name]
         if any(run.record.operation == "reconcile" for run in target.runs.values()):
-            return False  # an interrupted run may have applied a part
+            return False
         stored = target.environment_record
-        sequence = (stored.applied_promotion_sequence if stored else None) or 0
-        running = next((record for record in self.stages.history(self.path) if record.sequence <= sequence), None)
-        if (
-            running is None
-            or running == self.previous
-            or running.pauses
-            or not is_applied(running, target, environment)
-        ):
+        applied_sequence = (stored.applied_promotion_sequence if stored else None) or 0
+        records = self.stages.history(self.path)
+        running = next((record for record in records if record.sequence <= applied_sequence), None)
+        if running is None or running == self.previous:
+            return False
+        if running.pauses or not is_applied(running, target, environment):
             return False
         return Version.of(running) == Version.of(restored)
 
@@ -175,18 +174,17 @@ class Search(Struct, frozen=True, dict=True):
         """Return the reasons why a state does not qualify."""
         commit = state.settled.source_commit
         source = self.path.from_environment
+        is_automatic = not self.request.names_state
         # A source that deploys an older commit again must not roll the target back.
-        if not self.request.names_state and self.previous and self.goes_back(commit, None):
+        if is_automatic and self.previous and self.goes_back(commit, state=None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
-        failed = tuple(IgnoredAttestation(*each, "") for each in failures(state))  # `rejections` reports them
+        failed = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
         requirements = replace(self.requirements, ignored=failed)
-        missing = (
-            *(describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))),
-            *missing_evidence(state, requirements, self.now, state.drifts if requirements.soak_time else ()),
-        )
-        if missing or self.request.names_state or not self.source_rollback(state):
-            return missing
-        return (f"{source} has since undone it",)
+        reasons = [describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))]
+        reasons += missing_evidence(state, requirements, self.now, state.drifts if requirements.soak_time else ())
+        if not reasons and is_automatic and self.source_rollback(state):
+            return (f"{source} has since undone it",)
+        return tuple(reasons)
 
     def later_rejections(self, record: PromotionRecord) -> tuple[Rejection, ...]:
         """Return what has rejected a record's version since it was promoted."""
@@ -201,25 +199,26 @@ class Search(Struct, frozen=True, dict=True):
         values = available_values(self.path, state)
         version = Version(commit, None if values is None else serialized_values(values))
         found = self.stages.rejections(self.path, version, state) if self.stages else ()
-        # The state's receipts may also have failed under another commit, or before another deployment passed.
         source = self.path.from_environment
-        known = {
+        already_found = {
             (each.scope, each.name)
             for each in found
             if isinstance(each, FailedAttestation) and each.environment == source
         }
-        failed = failures(state) - known
+        failed = failures(state) - already_found
         own = (each for each in recorded_evidence(state) if (each.scope, each.name) in failed)
         return (*(FailedAttestation(source, each.scope, each.name, commit, each.at) for each in own), *found)
 
     def blocking(self, rejections: Iterable[Rejection]) -> tuple[Rejection, ...]:
         """Return the rejections that the request does not override."""
+        if self.request.allows_rejected:
+            return ()
         ignored = {(entry.scope, entry.name) for entry in self.request.ignored}
-        return tuple(
-            each
-            for each in (() if self.request.allows_rejected else rejections)
-            if not (isinstance(each, FailedAttestation) and (each.scope, each.name) in ignored)
-        )
+
+        def is_ignored(rejection: Rejection) -> bool:
+            return isinstance(rejection, FailedAttestation) and (rejection.scope, rejection.name) in ignored
+
+        return tuple(each for each in rejections if not is_ignored(each))
 
     def goes_back(self, commit: str, state: SettledState | None) -> bool:
         """Return whether a version is older than the target's, by ancestry or else by the order of states."""
@@ -228,18 +227,16 @@ class Search(Struct, frozen=True, dict=True):
         is_older = self.stages.goes_back(commit, self.previous.source_commit) if self.stages else None
         if is_older is not None or state is None:
             return bool(is_older)
-        recorded = self.states.named(self.previous.state.desired_commit)
-        return recorded is not None and state.position > recorded.position
+        promoted = self.states.named(self.previous.state.desired_commit)
+        return promoted is not None and _settled_before(state, promoted)
 
     def source_rollback(self, state: SettledState) -> str:
         """Return a sentence if the source has undone a state, by going back or by reverting one of its changes."""
         if self.stages is None:
             return ""
-        earlier = (
-            [other for other in self._recent() if other.position > state.position]
-            if state is not self.states.current
-            else []
-        )
+        earlier: list[SettledState] = []
+        if state is not self.states.current:
+            earlier = [other for other in self._recent() if _settled_before(other, state)]
         if not self.stages.is_undone(self.path.from_environment, state, earlier):
             return ""
         return f"Environment {self.path.from_environment} has undone commit {state.settled.source_commit[:12]}."
@@ -253,11 +250,8 @@ class Search(Struct, frozen=True, dict=True):
             yield from (state for state in self.states if state.settled.source_commit.startswith(request.revision))
         else:
             for state in self._recent():
-                if (
-                    record is None
-                    or record.state.desired_commit != state.desired_commit
-                    or state is self.states.current
-                ):
+                was_promoted = record is not None and record.state.desired_commit == state.desired_commit
+                if not was_promoted or state is self.states.current:
                     yield state
 
     def _recent(self) -> Iterator[SettledState]:
@@ -274,17 +268,36 @@ def decide(search: Search) -> Promotion | None:
 
     Raises NYL-PROMOTE-STALE, NYL-PROMOTE-ROLLBACK and NYL-PROMOTE-NO-EVIDENCE, in that order of precedence.
     """
-    request = search.request
-    record = search.previous
     restored = search.restored
     state = search.states.named(restored.state.desired_commit) if restored else search.find()
-    if restored is not None:
-        is_same = restored is search.record and (state is None or search.path.values.keys() <= restored.values.keys())
-    else:
-        is_same = state is not None and search.is_promoted(state)
-    # Overriding a rejection that arrived after the promotion takes a new record of the same version.
-    if is_same and not (request.allows_rejected and record and search.later_rejections(record)):
+    if _repeats_record(search, state) and not _overrides_later_rejection(search):
         return None
+    sequence = _next_sequence(search)
+    if restored is None:
+        return _promote_state(search, state, sequence)
+    _check_confirmed(search, is_rollback=True)
+    rejections = search.later_rejections(restored)
+    if blocking := search.blocking(rejections):
+        raise _rejected(search, restored.source_commit, blocking)
+    withdraws = search.withdraws(restored)
+    return Promotion(state, sequence, rollback=True, restored=restored, overridden=rejections, withdraws=withdraws)
+
+
+def _repeats_record(search: Search, state: SettledState | None) -> bool:
+    restored = search.restored
+    if restored is None:
+        return state is not None and search.is_promoted(state)
+    can_add_values = state is not None and bool(search.path.values.keys() - restored.values.keys())
+    return restored is search.record and not can_add_values
+
+
+def _overrides_later_rejection(search: Search) -> bool:
+    previous = search.previous
+    return bool(search.request.allows_rejected and previous and search.later_rejections(previous))
+
+
+def _next_sequence(search: Search) -> int:
+    request = search.request
     sequence = 1 + max((other.sequence for other in search.records.values()), default=0)
     # Another promotion may have landed since the caller reviewed this one.
     if request.expect_sequence not in (None, sequence):
@@ -294,24 +307,34 @@ def decide(search: Search) -> Promotion | None:
             f"{request.expect_sequence}.",
             Sentence("review the promotion again with ", command("promote", path=request.path, dry_run=True)),
         )
-    named = (state or search.newest) if request.names_state and not restored else None
-    rollback = restored is not None or (named is not None and search.goes_back(named.settled.source_commit, named))
-    # An automatic promotion must neither roll the target back nor undo a rollback.
-    if record and (rollback or record.pauses) and not (request.names_state and request.reason):
-        raise _unconfirmed_rollback(search.path, record, rollback)
-    if restored is not None:
-        rejections = search.later_rejections(restored)
-        if blocking := search.blocking(rejections):
-            raise _rejected(search, restored.source_commit, blocking)
-        return Promotion(state, sequence, True, restored, rejections, search.withdraws(restored))
+    return sequence
+
+
+def _promote_state(search: Search, state: SettledState | None, sequence: int) -> Promotion:
+    is_rollback = False
+    if search.request.names_state and (named_state := state or search.newest):
+        is_rollback = search.goes_back(named_state.settled.source_commit, named_state)
+    _check_confirmed(search, is_rollback=is_rollback)
     if state is None:
         raise _no_evidence(search)
-    withdraws = False
-    if record and record is not search.record and record.state.desired_commit == state.desired_commit:
-        # Only the path's name changed.
-        rollback = record.rollback
-        withdraws = record.withdraws
-    return Promotion(state, sequence, rollback, overridden=search.rejections(state), withdraws=withdraws)
+    overridden = search.rejections(state)
+    previous = search.previous
+    is_path_renamed = previous is not search.record
+    if previous and is_path_renamed and previous.state.desired_commit == state.desired_commit:
+        return Promotion(state, sequence, previous.rollback, overridden=overridden, withdraws=previous.withdraws)
+    return Promotion(state, sequence, is_rollback, overridden=overridden)
+
+
+def _check_confirmed(search: Search, *, is_rollback: bool) -> None:
+    previous = search.previous
+    if search.request.names_state and search.request.reason:
+        return
+    if previous and (is_rollback or previous.pauses):
+        raise _unconfirmed_rollback(search.path, previous, is_rollback)
+
+
+def _settled_before(state: SettledState, other: SettledState) -> bool:
+    return state.position > other.position
 
 
 def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
@@ -324,9 +347,8 @@ def rejection_notice(search: Search, record: PromotionRecord, severity: Severity
     reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
     message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
     fix = "promote a corrected version"
-    if older := next(
-        (each for each in search.stages.records(path) if search.goes_back(each.source_commit, None)), None
-    ):
+    older_records = (each for each in search.stages.records(path) if search.goes_back(each.source_commit, state=None))
+    if older := next(older_records, None):
         withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
         fix = Sentence("withdraw it with ", withdraw)
     fix = Sentence(fix, "; ", _override_fix(search, commit))
@@ -415,34 +437,33 @@ def _no_evidence(search: Search) -> NylError:
     return NylError(code, message, fix)
 
 
-def _refusal(search: Search, state: SettledState, choose: str) -> tuple[Code, str]:
+def _refusal(search: Search, state: SettledState, choose_another: str) -> tuple[Code, str]:
     """Return the code and fix for a state that does not qualify."""
     source = search.path.from_environment
     commit = state.settled.source_commit
-    named = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
-    if not search.request.names_state and search.goes_back(commit, None):
-        fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", named)
+    is_automatic = not search.request.names_state
+    promote_by_name = command("promote", path=search.path.name, revision=commit[:12], reason="TEXT")
+    if is_automatic and search.goes_back(commit, state=None):
+        fix: str = Sentence(f"deploy a newer commit to {source}; to roll back on purpose, run ", promote_by_name)
         return Code.PROMOTE_ROLLBACK, fix
     if blocking := search.blocking(search.rejections(state)):
-        is_own = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
-        first = retest_fix(source, state, blocking) if is_own and state.ended_at is None else choose
-        return _code(blocking), Sentence(first, "; ", _override_fix(search, commit))
+        failed_in_source = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
+        can_retest = failed_in_source and state.ended_at is None
+        first_fix = retest_fix(source, state, blocking) if can_retest else choose_another
+        return _code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
     if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
-        fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose)
-    elif search.request.names_state and state.ended_at is not None:
-        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
-        # The form of `nyl-promote` cannot waive evidence.
-        fix = Sentence(choose, Phrase(waive, in_workflow=""))
+        fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif state.ended_at is not None:
-        fix = choose
-    elif missing_evidence(state, Requirements(search.requirements.level), search.now):
-        fix = Sentence(retest_fix(source, state, ()), ", or ", choose)
-    elif not search.request.names_state and search.source_rollback(state):
-        fix = Sentence(f"wait for a newer version in {source}, or run ", named)
+        waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
+    elif missing_evidence(state, Requirements(search.requirements.level, soak_time=None), search.now):
+        fix = Sentence(retest_fix(source, state, rejections=()), ", or ", choose_another)
+    elif is_automatic and search.source_rollback(state):
+        fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
     elif state.soaked_until(search.now) < search.now:
-        fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose)
+        fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
     else:
-        fix = Sentence("wait until the soak time ends, or ", choose)
+        fix = Sentence("wait until the soak time ends, or ", choose_another)
     return Code.PROMOTE_NO_EVIDENCE, fix
 
 

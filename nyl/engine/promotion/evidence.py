@@ -15,6 +15,7 @@ from nyl.state.model.promotions import FailureSummary, PromotionRecord, Summariz
 from nyl.state.model.snapshot import environment_names
 from nyl.state.storage import codec
 
+_CHECKPOINT_POSITION = -1
 _SUMMARIZED_POSITION = 2**40
 """A summary keeps only the order of its results. They count as older than any deployment, which hides no failure."""
 
@@ -31,13 +32,12 @@ class EvidenceLog:
     """What an environment has recorded about source commits. Reading deepens a shallow clone as needed."""
 
     states: SettledStates
-    _commits: dict[str, str | None] = field(default_factory=dict)
-    _tested: dict[int, Revision] = field(default_factory=dict)
-    """By position, the observed commits that contain a result together with the receipts that it tested."""
+    _source_commits: dict[str, str | None] = field(default_factory=dict)
+    _result_revisions: dict[int, Revision] = field(default_factory=dict)
 
     def results(self, scope: str, name: str, summary: FailureSummary | None = None) -> Iterator[CommitResult]:
         """Yield the results for a name, including those of runs that did not settle or are not yet imported."""
-        yield from self._unrecorded_failures(scope, name)
+        yield from self._checkpoint_failures(scope, name)
         yield from self.recorded_results(scope, name, summary)
 
     def recorded_results(self, scope: str, name: str, summary: FailureSummary | None) -> Iterator[CommitResult]:
@@ -46,19 +46,20 @@ class EvidenceLog:
         A rewritten history no longer has that commit, and is read to its end.
         """
         summarized = summarized_attestation(summary, scope, name) if summary else None
-        end = (summary.observed_commit, summary.directory) if summary else None
+        summary_origin = (summary.observed_commit, summary.directory) if summary else None
         for revision in self.states.observed:
-            if summarized and (revision.commit, revision.paths.path) == end:
+            state_directory = revision.paths.path
+            if summarized and (revision.commit, state_directory) == summary_origin:
                 for position, each in enumerate(summarized.results, _SUMMARIZED_POSITION):
-                    yield CommitResult(each.commit, Attestation(each.result, each.at, ""), position)
+                    yield CommitResult(each.commit, Attestation(each.result, each.at, source=""), position)
                 return
-            if result := self._result(revision, scope, name):
+            if result := self._added_result(revision, scope, name):
                 yield result
 
     def inputs_differ(self, state: SettledState | None, scope: str, first: CommitResult, second: CommitResult) -> bool:
         """Return whether a unit that the test covers in `state` had different execution keys for two results."""
-        one = self._tested.get(first.position)
-        other = self._tested.get(second.position)
+        one = self._result_revisions.get(first.position)
+        other = self._result_revisions.get(second.position)
         if state is None or one is None or other is None:
             return False
         units = state.record.ownership if scope == ENVIRONMENT_SCOPE else tested_units(scope, state.desired)
@@ -79,44 +80,45 @@ class EvidenceLog:
                 yield found[sequence]
 
     def _committed_promotions(self) -> Iterator[PastPromotion]:
-        names = environment_names(self.states.snapshot.record)
-        replaced = set[str]()
+        own_names = environment_names(self.states.snapshot.record)
+        promoted_again = set[str]()
         for revision in self.states.desired:
-            operation = revision.trailers.get(OPERATION) if revision.trailers.get(ENVIRONMENT) in names else None
+            if revision.trailers.get(ENVIRONMENT) not in own_names:
+                continue
+            operation = revision.trailers.get(OPERATION)
             if operation == "reconcile":
-                replaced.clear()
-            elif operation == "promote" and (found := self.states.promotions_at(revision)):
-                record = max(found.values(), key=lambda each: each.sequence)
-                yield PastPromotion(record, record.path in replaced)
-                replaced.add(record.path)
+                promoted_again.clear()
+            elif operation == "promote" and (records := self.states.promotions_at(revision)):
+                added = max(records.values(), key=lambda each: each.sequence)
+                yield PastPromotion(added, is_unused=added.path in promoted_again)
+                promoted_again.add(added.path)
 
-    def _result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
-        """Return the result that an observed commit added, if any."""
+    def _added_result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
         if failure := self.states.announced_failure(revision):
             is_wanted = failure.scope == scope and failure.name == name
             return CommitResult(failure.commit, failure.attestation, revision.position) if is_wanted else None
-        stored = self._stored(revision, scope, name)
-        if stored is None or stored == self._stored(self.states.observed.parent(revision), scope, name):
+        stored = self._stored_result(revision, scope, name)
+        if stored is None or stored == self._stored_result(self.states.observed.parent(revision), scope, name):
             return None
-        self._tested[revision.position] = revision
+        self._result_revisions[revision.position] = revision
         commit = self._tested_commit(revision)
         return CommitResult(commit, stored, revision.position) if commit else None
 
-    def _unrecorded_failures(self, scope: str, name: str) -> Iterator[CommitResult]:
-        """Yield the failures in the checkpoints of live and killed runs."""
+    def _checkpoint_failures(self, scope: str, name: str) -> Iterator[CommitResult]:
         runs = self.states.snapshot.runs
-        recorded = recorded_runs(self.states.snapshot.lease, {run: ref.commit for run, ref in runs.items()})
-        for run in sorted(runs.keys() - recorded, reverse=True):
+        run_tips = {run: ref.commit for run, ref in runs.items()}
+        committed_runs = recorded_runs(self.states.snapshot.lease, run_tips)
+        for run in sorted(runs.keys() - committed_runs, reverse=True):
             checkpoint = runs[run].checkpoints.get(scope)
             result = checkpoint.attestations.results.get(name) if checkpoint and checkpoint.attestations else None
             if result and result.result is AttestationResult.FAIL:
-                yield CommitResult(runs[run].record.source_commit, result, -1)
+                yield CommitResult(runs[run].record.source_commit, result, _CHECKPOINT_POSITION)
 
     def _execution_key(self, revision: Revision, unit: str) -> str | None:
         observed = self.states.reader.observed(revision, unit)
         return observed.receipt.execution_key if observed and observed.receipt else None
 
-    def _stored(self, revision: Revision | None, scope: str, name: str) -> Attestation | None:
+    def _stored_result(self, revision: Revision | None, scope: str, name: str) -> Attestation | None:
         if revision is None:
             return None
         document = self.states.reader.read(codec.ATTESTATIONS, revision, revision.paths.attestations(scope))
@@ -126,14 +128,20 @@ class EvidenceLog:
         """Return the source commit that a reconcile ran, or that was deployed during another operation."""
         if revision.trailers.get(OPERATION) == "reconcile":
             return revision.trailers.get(SOURCE_COMMIT)
-        if revision.commit not in self._commits:
-            read = revision.trailers.get(READ_DESIRED)
-            desired = next((each for each in self.states.desired if each.commit == read), None)
-            record = desired and self.states.reader.read(codec.ENVIRONMENT_RECORD, desired, desired.paths.environment)
-            self._commits[revision.commit] = record.source_commit if record else None
-        return self._commits[revision.commit]
+        if revision.commit not in self._source_commits:
+            self._source_commits[revision.commit] = self._deployed_commit(revision)
+        return self._source_commits[revision.commit]
+
+    def _deployed_commit(self, revision: Revision) -> str | None:
+        started_from = revision.trailers.get(READ_DESIRED)
+        desired = next((each for each in self.states.desired if each.commit == started_from), None)
+        if desired is None:
+            return None
+        record = self.states.reader.read(codec.ENVIRONMENT_RECORD, desired, desired.paths.environment)
+        return record.source_commit if record else None
 
 
 def summarized_attestation(summary: FailureSummary, scope: str, name: str) -> SummarizedAttestation | None:
     """Return a summary's entry for a name. It has one for each name that the promoted version declared."""
-    return next((each for each in summary.attestations if (each.scope, each.name) == (scope_label(scope), name)), None)
+    stored_scope = scope_label(scope)
+    return next((each for each in summary.attestations if (each.scope, each.name) == (stored_scope, name)), None)

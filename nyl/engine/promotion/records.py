@@ -39,27 +39,6 @@ def promotion_record(
     request = search.request
     state = promotion.state
     restored = promotion.restored
-    if restored is not None:
-        # Only the values that the path has gained since then come from the source.
-        added = {name: selector for name, selector in path.values.items() if name not in restored.values}
-        values = select_values(replace(path, values=added), state, units) if state else {}
-        content = replace(
-            restored, values={**restored.values, **values}, restores=restored.restores or restored.sequence
-        )
-    else:
-        assert state is not None
-        override = EvidenceOverride(request.reason) if request.waives_evidence else None
-        content = PromotionRecord(
-            path=path.name,
-            sequence=promotion.sequence,
-            state=PromotedState(path.from_environment, state.run, state.desired_commit, state.observed_commit),
-            source_commit=state.settled.source_commit,
-            values=select_values(path, state, units),
-            evidence=PromotionEvidence(search.requirements.level.value, recorded_evidence(state), override),
-            ignored_attestations=(),
-            rollback=promotion.rollback,
-            requested={},
-        )
     requested = {
         "by": list(requester.by),
         "identity": requester.identity.value,
@@ -68,15 +47,34 @@ def promotion_record(
         "reason": request.reason,
         **({"url": requester.url} if requester.url else {}),
     }
-    record = replace(
-        content,
-        path=path.name,
-        sequence=promotion.sequence,
-        rollback=promotion.rollback,
-        withdraws=promotion.withdraws,
-        requested=requested,
-    )
-    return _with_overrides(record, search, promotion)
+    if restored is not None:
+        new_selectors = {name: selector for name, selector in path.values.items() if name not in restored.values}
+        new_values = select_values(replace(path, values=new_selectors), state, units) if state else {}
+        original_sequence = restored.restores or restored.sequence
+        record = replace(
+            restored,
+            path=path.name,
+            sequence=promotion.sequence,
+            values={**restored.values, **new_values},
+            rollback=promotion.rollback,
+            requested=requested,
+            restores=original_sequence,
+        )
+    else:
+        assert state is not None
+        waiver = EvidenceOverride(request.reason) if request.waives_evidence else None
+        record = PromotionRecord(
+            path=path.name,
+            sequence=promotion.sequence,
+            state=PromotedState(path.from_environment, state.run, state.desired_commit, state.observed_commit),
+            source_commit=state.settled.source_commit,
+            values=select_values(path, state, units),
+            evidence=PromotionEvidence(search.requirements.level.value, recorded_evidence(state), waiver),
+            ignored_attestations=(),
+            rollback=promotion.rollback,
+            requested=requested,
+        )
+    return _with_overrides(replace(record, withdraws=promotion.withdraws), search, promotion)
 
 
 def with_summaries(record: PromotionRecord, search: Search, state: SettledState | None) -> PromotionRecord:
@@ -84,7 +82,6 @@ def with_summaries(record: PromotionRecord, search: Search, state: SettledState 
     stages = search.stages
     assert stages is not None
     record = replace(record, rollback_summary=stages.rollback_summary(search.path, record))
-    # Summarizing an older commit can take the whole history. A rollback keeps the summaries of the restored record.
     if record.rollback or state is None:
         return record
     summaries = stages.failure_summaries(search.path, state)
@@ -114,9 +111,10 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
     def warning(code: Code, message: str, fix: str) -> Diagnostic:
         return Diagnostic(code, message, fix, Severity.WARNING, path.to_environment)
 
-    if state and request.names_state and not record.rollback and (message := search.source_rollback(state)):
+    may_be_undone = request.names_state and not record.rollback
+    if state and may_be_undone and (undone_message := search.source_rollback(state)):
         fix = Sentence("check ", command("history", source), " before you deploy this commit")
-        yield warning(Code.PROMOTE_ROLLBACK, message, fix)
+        yield warning(Code.PROMOTE_ROLLBACK, undone_message, fix)
     if state and state.drifts and state.drifts[-1].cleared is None:
         message = f"Environment {source} drifted from the selected version at {state.drifts[-1].found.iso_seconds()}."
         fix = Sentence("check ", command("status", source), " before you deploy this commit")
@@ -160,10 +158,10 @@ def rejected_promotions(
         if path is None or path.to_environment != snapshot.environment:
             continue
         with skip_if_unreadable():
-            source = stages.log(declared_environment(workspace, path.from_environment).name).states
+            versions = stages.log(declared_environment(workspace, path.from_environment).name).states
             request = PromoteRequest(path.name)
             now = workspace.clock.now()
-            search = Search(path, request, source, snapshot.promotions, now, paths, stages)
+            search = Search(path, request, versions, snapshot.promotions, now, paths, stages)
             yield from rejection_notice(search, record, severity)
 
 
@@ -176,13 +174,15 @@ def _with_overrides(record: PromotionRecord, search: Search, promotion: Promotio
     overridden = list(record.overridden_rejections)
     for each in promotion.overridden:
         if isinstance(each, FailedAttestation):
+            scope, name = each.scope, each.name
             stage = None if each.environment == search.path.from_environment else each.environment
-            key = (each.scope, each.name)
-            evidence[stage, *key] = AttestationEvidence(*key, AttestationResult.FAIL, each.at, environment=stage)
-            ignored[key] = IgnoredAttestation(*key, reasons.get(key, request.reason))
+            failure = AttestationEvidence(scope, name, AttestationResult.FAIL, each.at, environment=stage)
+            evidence[stage, scope, name] = failure
+            ignored[scope, name] = IgnoredAttestation(scope, name, reasons.get((scope, name), request.reason))
+        elif isinstance(each, RolledBack):
+            overridden.append(OverriddenRejection(each.environment, request.reason, each.sequence))
         else:
-            sequence = each.sequence if isinstance(each, RolledBack) else None
-            overridden.append(OverriddenRejection(each.environment, request.reason, sequence))
+            overridden.append(OverriddenRejection(each.environment, request.reason, sequence=None))
     return replace(
         record,
         evidence=replace(record.evidence, attestations=tuple(evidence.values())),

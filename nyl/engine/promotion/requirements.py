@@ -36,29 +36,29 @@ def missing_evidence(
     """Return one clause per unmet requirement. A state qualifies if there are none."""
     ignored = {(entry.scope, entry.name) for entry in requirements.ignored}
     missing = [f"attestation {scope}/{name} failed" for scope, name in sorted(failures(state) - ignored)]
-    start = state.settled.since
+    soak_start = state.settled.since
     if requirements.level is EvidenceLevel.ATTESTED:
         if not state.declared:
             missing.append("no attestations are declared")
-        for scope, name in sorted((scope, name) for scope, names in state.declared.items() for name in names):
+        for scope, name in _declared(state):
             if recorded := state.results.get(scope, {}).get(name):
-                start = max(start, recorded.at)
+                soak_start = max(soak_start, recorded.at)
             else:
                 (report,) = document_reports([name], state.unit_attestations.get(scope))
                 missing.append(f"attestation {scope_label(scope)}/{name} {pending_clause(report)}")
     if missing or not requirements.soak_time:
         return tuple(missing)
-    return tuple(_missing_soak_time(state, start, requirements.soak_time, now, drifts))
+    return tuple(_missing_soak_time(state, soak_start, requirements.soak_time, now, drifts))
 
 
 def failures(state: SettledState) -> set[tuple[str, str]]:
     """Return the scope and name of each failed attestation that the state declares."""
-    return {
-        (scope_label(scope), name)
-        for scope, names in state.declared.items()
-        for name, attestation in state.results.get(scope, {}).items()
-        if name in names and attestation.result is AttestationResult.FAIL
-    }
+    failed = set[tuple[str, str]]()
+    for scope, name in _declared(state):
+        recorded = state.results.get(scope, {}).get(name)
+        if recorded is not None and recorded.result is AttestationResult.FAIL:
+            failed.add((scope_label(scope), name))
+    return failed
 
 
 def recorded_evidence(state: SettledState) -> tuple[AttestationEvidence, ...]:
@@ -73,12 +73,12 @@ def recorded_evidence(state: SettledState) -> tuple[AttestationEvidence, ...]:
 def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
     """Return a clause that explains why a commit cannot be promoted from `source`."""
     if isinstance(rejection, FailedAttestation):
-        stage = "" if rejection.environment == source else f" in {rejection.environment}"
-        inherited = "" if rejection.commit == commit else f" at commit {rejection.commit[:12]} and has not passed since"
-        return f"attestation {rejection.scope}/{rejection.name} failed{stage}{inherited}"
+        where = "" if rejection.environment == source else f" in {rejection.environment}"
+        when = "" if rejection.commit == commit else f" at commit {rejection.commit[:12]} and has not passed since"
+        return f"attestation {rejection.scope}/{rejection.name} failed{where}{when}"
     if isinstance(rejection, RolledBack):
-        left = f"from commit {rejection.commit[:12]} by promotion {rejection.sequence}"
-        return f"{rejection.environment} was rolled back {left}"
+        details = f"from commit {rejection.commit[:12]} by promotion {rejection.sequence}"
+        return f"{rejection.environment} was rolled back {details}"
     return f"the rejections of {rejection.environment} cannot be read ({rejection.problem})"
 
 
@@ -89,22 +89,27 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
     result = f"--result pass --expect-revision {state.settled.source_commit[:12]}"
     commands = []
     advice: list[str] = []
-    for scope, name in sorted((scope, name) for scope, names in state.declared.items() for name in names):
-        if (scope_label(scope), name) in passed - failed or (failed and (scope_label(scope), name) not in failed):
+    for scope, name in _declared(state):
+        attestation = (scope_label(scope), name)
+        needs_test = attestation in failed if failed else attestation not in passed
+        if not needs_test:
             continue
         if scope == ENVIRONMENT_SCOPE:
             commands.append(f"`nyl attest -e {source} --name {name} {result}`")
         elif (unit := state.desired(scope)) and name in declared_names(unit.spec, external=True):
             commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {result}`")
         else:
-            verifiable = unit is None or may_verify(unit.unit.kind, unit.spec)
-            # `verify` does not record a pass again, such as that of a rollback which precedes the failed commit.
-            has_pass = (scope_label(scope), name) in passed
-            commands.append(driver_retest_commands(source, scope, verifiable=verifiable and not has_pass))
+            may_have_verify_step = unit is None or may_verify(unit.unit.kind, unit.spec)
+            verifiable = may_have_verify_step and attestation not in passed
+            commands.append(driver_retest_commands(source, scope, verifiable=verifiable))
             if unit is not None and unit.unit.kind == SCRIPT_KIND:
                 advice += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))
     notes = "".join(f" ({note})" for note in dict.fromkeys(advice) if note)
     return Sentence("once the tests pass, run ", listed(dict.fromkeys(commands)), notes)
+
+
+def _declared(state: SettledState) -> list[tuple[str, str]]:
+    return sorted((scope, name) for scope, names in state.declared.items() for name in names)
 
 
 def _missing_soak_time(
@@ -113,12 +118,15 @@ def _missing_soak_time(
     until = state.soaked_until(now)
     subject = f"soak time of {format_duration(required)}"
     periods = list(soak_periods(start, drifts))
-    if any(begin + required <= min(end or until, until) for begin, end in periods):
-        return
+    for begin, end in periods:
+        soaked_until = until if end is None else min(end, until)
+        if begin + required <= soaked_until:
+            return
     if drifts and drifts[-1].cleared is None:
         yield f"drift was recorded at {drifts[-1].found.iso_seconds()}, before the {subject} had passed"
     elif state.ended_at is not None:
         yield f"the version's deployment ended at {until.iso_seconds()}, before its {subject} had passed"
     else:
-        paused = f", but a live or unimported run stopped it at {until.iso_seconds()}" if until < now else ""
-        yield f"the {subject} ends at {(periods[-1][0] + required).iso_seconds()}{paused}"
+        last_begin, _end = periods[-1]
+        interruption = f", but a live or unimported run stopped it at {until.iso_seconds()}" if until < now else ""
+        yield f"the {subject} ends at {(last_begin + required).iso_seconds()}{interruption}"

@@ -20,6 +20,7 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.promotion.evidence import EvidenceLog, PastPromotion, summarized_attestation
 from nyl.engine.promotion.states import SettledState, SettledStates, declared_attestations, scope_label
 from nyl.engine.rules.versions import (
+    Change,
     CommitResult,
     FailedAttestation,
     Rejection,
@@ -41,7 +42,7 @@ from nyl.git.history import fetch_commit, precedes
 from nyl.git.hunks import changed_lines
 from nyl.project.resources import Environment, PromotionPath
 from nyl.state.model.attestations import Attestation, AttestationResult
-from nyl.state.model.documents import DesiredUnit
+from nyl.state.model.documents import DesiredUnit, EnvironmentRecord
 from nyl.state.model.promotions import (
     FailureSummary,
     PromotionRecord,
@@ -49,9 +50,12 @@ from nyl.state.model.promotions import (
     SummarizedAttestation,
     SummarizedResult,
 )
+from nyl.state.model.snapshot import StateSnapshot
 
 _SEARCHED_RECORDS = 5
 """The number of records to search for a summary. That of a hotfix does not apply to the next regular version."""
+
+_Inputs = dict[object, object]
 
 
 @dataclass
@@ -85,7 +89,7 @@ class Stages:
         if (tip, commit) not in self._ancestry:
             repository = self.workspace.repository
             remote = SourceRemote(self.workspace).refs
-            self._ancestry[tip, commit] = tip == commit or precedes(repository, remote, commit, tip, ())
+            self._ancestry[tip, commit] = tip == commit or precedes(repository, remote, commit, tip, refs=())
         return self._ancestry[tip, commit]
 
     def goes_back(self, commit: str, promoted: str) -> bool | None:
@@ -95,7 +99,7 @@ class Stages:
 
     def history(self, path: PromotionPath) -> Iterator[PromotionRecord]:
         """Yield a path's records, newest first."""
-        return (promotion.record for promotion in self._promotions(path))
+        return (promotion.record for promotion in self._past_promotions(path))
 
     def records(self, path: PromotionPath) -> Iterator[PromotionRecord]:
         """Yield a path's records in the order in which a rollback prefers them.
@@ -103,17 +107,17 @@ class Stages:
         A record that the target never deployed comes after any deployed one that may have the same commit. That is
         the next older one, unless the record returned to an earlier commit.
         """
-        unused: list[PromotionRecord] = []
-        returning: list[PromotionRecord] = []
-        for record, is_unused in self._promotions(path):
+        postponed: list[PromotionRecord] = []
+        last: list[PromotionRecord] = []
+        for record, is_unused in self._past_promotions(path):
             if not is_unused:
-                yield from (record, *unused)
-                unused.clear()
+                yield from (record, *postponed)
+                postponed.clear()
             elif record.rollback or record.overridden_rejections:
-                returning.append(record)
+                last.append(record)
             else:
-                unused.append(record)
-        yield from sorted((*unused, *returning), key=lambda record: record.sequence, reverse=True)
+                postponed.append(record)
+        yield from sorted((*postponed, *last), key=lambda record: record.sequence, reverse=True)
 
     def rejections(
         self, path: PromotionPath, version: Version, state: SettledState | None, record: PromotionRecord | None = None
@@ -123,20 +127,20 @@ class Stages:
         `state` is the source's deployment of the version, if known. `record` is its promotion, if there was one.
         """
         rollbacks = tuple(self._rollbacks(path, version))
-        earlier = self._of_stage(_Check(path, record), path.from_environment, version.commit, state, ())
+        earlier = self._stage_rejections(_Check(path, record), path.from_environment, version.commit, state)
         return tuple(dict.fromkeys((*rollbacks, *earlier)))
 
     def rollback_summary(self, path: PromotionPath, *added: PromotionRecord) -> RollbackSummary:
         """Return the versions that a path's target has rolled back from, after the `added` record if there is one."""
         stored = self.log(path.to_environment).states.snapshot.promotions
-        removed = sorted(stored.keys() - self.workspace.worktree.promotion_paths.keys())
-        return summarize_rollbacks(chain(added, self.history(path)), path.from_environment, (path.name, *removed))
+        removed_paths = sorted(stored.keys() - self.workspace.worktree.promotion_paths.keys())
+        records = chain(added, self.history(path))
+        return summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
 
     def failure_summaries(self, path: PromotionPath, state: SettledState) -> tuple[FailureSummary, ...]:
         """Summarize each stage that a state of the path's source came through, and that declares attestations."""
-        check = _Check(path, None)
-        # Only the stages that the search visits are needed, not the rejections that it finds.
-        tuple(self._of_stage(check, path.from_environment, state.settled.source_commit, state, ()))
+        check = _Check(path, record=None)
+        tuple(self._stage_rejections(check, path.from_environment, state.settled.source_commit, state))
         summaries = []
         for environment in check.visited:
             # A summary only saves time, so it must not prevent a promotion.
@@ -156,7 +160,7 @@ class Stages:
             )
             attestations.append(SummarizedAttestation(scope_label(scope), name, kept))
         tip = next(iter(log.states.observed))
-        return FailureSummary(environment, tip.commit, commit, tuple(attestations), tip.paths.path)
+        return FailureSummary(environment, tip.commit, commit, tuple(attestations), directory=tip.paths.path)
 
     def _summary(self, check: _Check, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
         """Return a recent summary of an attestation that applies to a commit."""
@@ -184,49 +188,60 @@ class Stages:
         self, check: _Check, environment: str, commit: str, state: SettledState | None, scope: str, name: str
     ) -> CommitResult | None:
         log = self.log(environment)
-        stored = state.results.get(scope, {}).get(name) if state else None
-        position = state.observed_position if state else None
+        own_result = state.results.get(scope, {}).get(name) if state else None
+        deployment_position = state.observed_position if state else None
+        inputs_differ = partial(log.inputs_differ, state, scope)
+
+        def failure_among(results: Iterator[CommitResult]) -> CommitResult | None:
+            return standing_failure(commit, own_result, deployment_position, results, self.contains, inputs_differ)
+
         summary = self._summary(check, environment, commit, scope, name)
-        differ = partial(log.inputs_differ, state, scope)
-        failure = standing_failure(commit, stored, position, log.results(scope, name, summary), self.contains, differ)
+        failure = failure_among(log.results(scope, name, summary))
         if failure is None or summary is None:
             return failure
-        # No pass can make a state promotable while its own receipts have this failure.
-        is_candidate = check.record is None and environment == check.path.from_environment
-        if is_candidate and _is_same_failure(stored, failure):
+        is_state_to_promote = check.record is None and environment == check.path.from_environment
+        if is_state_to_promote and _is_same_failure(own_result, failure):
             return failure
-        # A summary omits older passes, and one of them may have cleared the failure.
-        return standing_failure(commit, stored, position, log.results(scope, name), self.contains, differ)
+        return failure_among(log.results(scope, name))
 
     def is_undone(self, environment: str, state: SettledState, earlier: Sequence[SettledState]) -> bool:
         """Return whether an environment has gone back from a state, or reverted one of its changes since `earlier`."""
         snapshot = self.log(environment).states.snapshot
-        commit = state.settled.source_commit
         record = snapshot.environment_record
         if record is None:
             return False
-        moves = [(commit, record.source_commit)]
-        moves += [
-            (old.source_commit, snapshot.promotions[path].source_commit) for path, old in state.promotions.items()
-        ]
-        if any(old != new and self.contains(old, new) for old, new in moves):
-            return True
-        if all(old == new for old, new in moves):
+        commits = [(state.settled.source_commit, record.source_commit)]
+        for path, promotion in state.promotions.items():
+            commits.append((promotion.source_commit, snapshot.promotions[path].source_commit))
+        changed_commits = [(old, new) for old, new in commits if old != new]
+        if not changed_commits:
             return False
-        units = {
-            unit
-            for unit in {*record.ownership, *state.record.ownership}
-            if _key(state.desired(unit)) != _key(snapshot.desired.get(unit) if unit in record.ownership else None)
-        }
-        now = _inputs({unit: snapshot.desired.get(unit) for unit in units & {*record.ownership}}, snapshot.promotions)
-        then = _state_inputs(state, units)
-        later = changes(then, now)
-        if any(reverts(changes(_state_inputs(base, units), then), later) for base in earlier if later):
+        if any(self.contains(old, new) for old, new in changed_commits):
             return True
-        # A file that has other changes too matches no earlier version, so compare its lines.
-        files = sorted({key[-1] for key, _, _ in later if isinstance(key, tuple) and key[0] == "file"})
-        bases = [base.settled.source_commit for base in earlier if base.settled.source_commit != commit]
-        return self._reverts_lines({*bases[:1], *bases[-1:]}, commit, record.source_commit, files)
+        return self._reverts_inputs(snapshot, record, state, earlier)
+
+    def _reverts_inputs(
+        self, snapshot: StateSnapshot, record: EnvironmentRecord, state: SettledState, earlier: Sequence[SettledState]
+    ) -> bool:
+
+        def desired_now(unit: str) -> DesiredUnit | None:
+            return snapshot.desired.get(unit) if unit in record.ownership else None
+
+        all_units = {*record.ownership, *state.record.ownership}
+        changed_units = {unit for unit in all_units if not _has_same_key(state.desired(unit), desired_now(unit))}
+        inputs_now = _inputs({unit: desired_now(unit) for unit in changed_units}, snapshot.promotions)
+        inputs_then = _state_inputs(state, changed_units)
+        later_changes = changes(inputs_then, inputs_now)
+        if later_changes:
+            for older in earlier:
+                own_changes = changes(_state_inputs(older, changed_units), inputs_then)
+                if reverts(own_changes, later_changes):
+                    return True
+        files = _changed_files(later_changes)
+        commit = state.settled.source_commit
+        older_commits = [older.settled.source_commit for older in earlier if older.settled.source_commit != commit]
+        nearest_and_oldest = {*older_commits[:1], *older_commits[-1:]}
+        return self._reverts_lines(nearest_and_oldest, commit, record.source_commit, files)
 
     def _reverts_lines(self, bases: set[str], commit: str, newer: str, files: Sequence[str]) -> bool:
         repository = self.workspace.repository
@@ -237,7 +252,7 @@ class Stages:
         known = (base for base in bases if fetch_commit(repository, remote, base))
         return any(reverts(changed_lines(repository, base, commit, files), later) for base in known)
 
-    def _promotions(self, path: PromotionPath) -> Iterator[PastPromotion]:
+    def _past_promotions(self, path: PromotionPath) -> Iterator[PastPromotion]:
         declared = self.workspace.worktree.promotion_paths
         return (
             each for each in self.log(path.to_environment).promotions() if is_record_of(path, each.record, declared)
@@ -247,45 +262,47 @@ class Stages:
         if rollback := rejecting_rollback(version, self.rollback_summary(path)):
             yield RolledBack(path.to_environment, rollback.sequence, version.commit, rollback.reason)
 
-    def _of_stage(
-        self, check: _Check, name: str, commit: str, state: SettledState | None, later: tuple[str, ...]
+    def _stage_rejections(
+        self, check: _Check, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
     ) -> Iterator[Rejection]:
-        """Yield an environment's rejections of a deployment, and those of the stages that it came through."""
-        project = self.workspace.worktree
-        yield from self._failures(check, name, commit, state)
-        for path in project.paths_to(name):
-            record = next(
-                iter(records_of(path, state.promotions.values() if state else (), project.promotion_paths)), None
-            )
-            deliveries: list[tuple[Version, PromotionRecord | None]] = [(Version.of(record), record)] if record else []
-            if project.environments[name].source.promotion_path == path.name and not (
-                record and record.source_commit == commit
-            ):
-                deliveries.append((Version(commit), None))
-            for version, delivery in deliveries:
+        yield from self._failures(check, stage, commit, state)
+        for path in self.workspace.worktree.paths_to(stage):
+            for version, record in self._received_versions(path, commit, state):
                 yield from self._rollbacks(path, version)
                 # A cycle of paths would otherwise be followed forever.
-                if path.from_environment not in later:
-                    yield from self._of_earlier_stage(
-                        check, path.from_environment, version.commit, delivery, (*later, name)
+                if path.from_environment not in later_stages:
+                    yield from self._earlier_stage_rejections(
+                        check, path.from_environment, version.commit, record, (*later_stages, stage)
                     )
 
-    def _of_earlier_stage(
-        self, check: _Check, name: str, commit: str, delivery: PromotionRecord | None, later: tuple[str, ...]
+    def _received_versions(
+        self, path: PromotionPath, commit: str, state: SettledState | None
+    ) -> Iterator[tuple[Version, PromotionRecord | None]]:
+        project = self.workspace.worktree
+        records = records_of(path, state.promotions.values() if state else (), project.promotion_paths)
+        record = records[0] if records else None
+        if record:
+            yield Version.of(record), record
+        delivers_commits = project.environments[path.to_environment].source.promotion_path == path.name
+        was_promoted = record is not None and record.source_commit == commit
+        if delivers_commits and not was_promoted:
+            yield Version(commit), None
+
+    def _earlier_stage_rejections(
+        self, check: _Check, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
     ) -> list[Rejection]:
-        """Return a stage's rejections, except those that the promotion out of it has overridden."""
-        if name not in self.workspace.worktree.environments:
+        if stage not in self.workspace.worktree.environments:
             return []
         try:
-            state = self.log(name).states.named(delivery.state.desired_commit) if delivery else None
-            found = list(self._of_stage(check, name, commit, state, later))
+            state = self.log(stage).states.named(record.state.desired_commit) if record else None
+            found = list(self._stage_rejections(check, stage, commit, state, later_stages))
         except NylError as error:
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
             # An outage must not hide a rejection, so a stage that cannot be read rejects the version.
             is_deleted = error.diagnostic.code is Code.STATE_MISSING
-            return [] if is_deleted else [UnreadableStage(name, error.diagnostic.message.rstrip("."))]
-        return [rejection for rejection in found if not (delivery and is_overridden(rejection, delivery))]
+            return [] if is_deleted else [UnreadableStage(stage, error.diagnostic.message.rstrip("."))]
+        return [rejection for rejection in found if not (record and is_overridden(rejection, record))]
 
 
 @contextmanager
@@ -302,17 +319,17 @@ def _is_same_failure(stored: Attestation | None, failure: CommitResult) -> bool:
     return stored is not None and stored.result is AttestationResult.FAIL and stored.at == failure.attestation.at
 
 
-def _key(document: DesiredUnit | None) -> str | None:
-    return document.execution_key if document else None
+def _has_same_key(one: DesiredUnit | None, other: DesiredUnit | None) -> bool:
+    return (one.execution_key if one else None) == (other.execution_key if other else None)
 
 
-def _state_inputs(state: SettledState, units: set[str]) -> dict[object, object]:
+def _state_inputs(state: SettledState, units: set[str]) -> _Inputs:
     return _inputs({unit: state.desired(unit) for unit in units}, state.promotions)
 
 
-def _inputs(units: Mapping[str, DesiredUnit | None], promotions: Mapping[str, PromotionRecord]) -> dict[object, object]:
+def _inputs(units: Mapping[str, DesiredUnit | None], promotions: Mapping[str, PromotionRecord]) -> _Inputs:
     """Return the content of each input file, spec field and promoted value. Outputs of other units are left out."""
-    inputs: dict[object, object] = {
+    inputs: _Inputs = {
         ("value", path, name): canonical_json(promoted.value)
         for path, record in promotions.items()
         for name, promoted in record.values.items()
@@ -324,7 +341,11 @@ def _inputs(units: Mapping[str, DesiredUnit | None], promotions: Mapping[str, Pr
     return inputs
 
 
-def _fields(key: tuple[str, ...], value: object) -> dict[object, object]:
+def _changed_files(input_changes: frozenset[Change]) -> list[str]:
+    return sorted({key[-1] for key, _old, _new in input_changes if isinstance(key, tuple) and key[0] == "file"})
+
+
+def _fields(key: tuple[str, ...], value: object) -> _Inputs:
     if not isinstance(value, Mapping):
         return {key: canonical_json(value)}
     return {leaf: content for name, each in value.items() for leaf, content in _fields((*key, name), each).items()}

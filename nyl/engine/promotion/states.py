@@ -99,26 +99,25 @@ class SettledStates:
 
     def announced_failure(self, revision: Revision) -> AnnouncedFailure | None:
         """Return the `fail` in the message of an observed commit, if it has one for this state."""
-        trailers = revision.trailers
-        if trailers.get(OPERATION) != "attest" or SOURCE_COMMIT not in trailers:
+        if revision.trailers.get(OPERATION) != "attest" or SOURCE_COMMIT not in revision.trailers:
             return None
         if revision.commit not in self._announced:
-            summary = parse_transition(self.reader.access.message(revision.commit)).summary
-            entry = summary.get("attestation", {})
-            failure = None
-            # Other environments, and other projects with the same environment name, may share the ref.
-            is_own = trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
-            if is_own and "at" in entry and entry.get("directory", "") == revision.paths.path:
-                source = entry.get("source", "")
-                reason = summary.get("requested", {}).get("reason", "")
-                result = Attestation(
-                    AttestationResult.FAIL, Instant.parse(entry["at"]), source, reason, entry.get("url", "")
-                )
-                failure = AnnouncedFailure(
-                    entry.get("unit", ENVIRONMENT_SCOPE), entry["name"], trailers[SOURCE_COMMIT], result
-                )
-            self._announced[revision.commit] = failure
+            self._announced[revision.commit] = self._read_announcement(revision)
         return self._announced[revision.commit]
+
+    def _read_announcement(self, revision: Revision) -> AnnouncedFailure | None:
+        summary = parse_transition(self.reader.access.message(revision.commit)).summary
+        entry = summary.get("attestation", {})
+        # Other environments, and other projects with the same environment name, may share the ref.
+        has_own_name = revision.trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
+        is_announcement = has_own_name and "at" in entry
+        if not is_announcement or entry.get("directory", "") != revision.paths.path:
+            return None
+        reason = summary.get("requested", {}).get("reason", "")
+        at = Instant.parse(entry["at"])
+        result = Attestation(AttestationResult.FAIL, at, entry.get("source", ""), reason, entry.get("url", ""))
+        scope = entry.get("unit", ENVIRONMENT_SCOPE)
+        return AnnouncedFailure(scope, entry["name"], revision.trailers[SOURCE_COMMIT], result)
 
     def _state(self, revision: Revision) -> "SettledState | None":
         if revision.commit not in self._states:
@@ -126,21 +125,20 @@ class SettledStates:
         return self._states[revision.commit]
 
     def _read_state(self, revision: Revision) -> "SettledState | None":
-        record = self._record(revision)
-        # An earlier release may have changed the source commit without clearing `settled`.
+        record = self._record_if_settled(revision)
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
             return None
-        previous = self._record(self.desired.parent(revision))
+        previous = self._record_if_settled(self.desired.parent(revision))
         # A commit that only keeps `settled`, such as that of a hold, adds no state.
         if RUN_ID not in revision.trailers or (previous and previous.settled == record.settled):
             return None
         observed = self._observed_revision(revision)
         return SettledState(record.settled, record, self, revision, observed) if observed else None
 
-    def _record(self, revision: Revision | None) -> EnvironmentRecord | None:
+    def _record_if_settled(self, revision: Revision | None) -> EnvironmentRecord | None:
         if revision is None:
             return None
-        return self.reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment, b"settled")
+        return self.reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment, containing=b"settled")
 
     def _observed_revision(self, desired: Revision) -> Revision | None:
         """Return the first observed commit that a desired commit's run wrote, or else the one that it read."""
@@ -226,39 +224,45 @@ class SettledState:
         If a killed run caused the change, the state ended at the start of that run.
         """
         ends = [drift.found for drift in self.drifts if drift.cleared is None]
-        for revision in self._states.observed.since(self._lifetime[-1])[1:2]:
-            interrupted = revision.trailers.get(INTERRUPTED_AT)
-            ends.append(Instant.parse(interrupted) if interrupted else revision.at)
+        _last_revision, *later_revisions = self._states.observed.since(self._lifetime[-1])
+        if later_revisions:
+            ending = later_revisions[0]
+            interrupted = ending.trailers.get(INTERRUPTED_AT)
+            ends.append(Instant.parse(interrupted) if interrupted else ending.at)
         return max(min(ends), self.settled.since) if ends else None
 
     @cached_property
     def drifts(self) -> tuple[Drift, ...]:
         """The periods in which `nyl verify` had recorded drift of these receipts, oldest first."""
-        # Earlier commits with the same receipts count towards the soak time, and so does their drift.
-        first = self._observed
-        since = self.settled.since.epoch_seconds
-        while first.at.epoch_seconds > since and (parent := self._states.observed.parent(first)):
-            first = parent
         drifts: list[Drift] = []
-        for revision in self._states.observed.since(first):
-            if revision.position < self._lifetime[-1].position:
+        for revision in self._states.observed.since(self._first_with_same_receipts()):
+            is_after_end = revision.position < self._lifetime[-1].position
+            if is_after_end:
                 break
             if revision.trailers.get(OPERATION) == "verify":
                 found = self._drifted_since(revision)
                 is_open = bool(drifts) and drifts[-1].cleared is None
                 if found and not is_open:
-                    drifts.append(Drift(found, None))
+                    drifts.append(Drift(found, cleared=None))
                 elif is_open and not found:
-                    drifts[-1] = Drift(drifts[-1].found, revision.at)
+                    drifts[-1] = Drift(drifts[-1].found, cleared=revision.at)
         return tuple(drifts)
+
+    def _first_with_same_receipts(self) -> Revision:
+        first = self._observed
+        since = self.settled.since.epoch_seconds
+        while first.at.epoch_seconds > since and (parent := self._states.observed.parent(first)):
+            first = parent
+        return first
 
     def soaked_until(self, now: Instant) -> Instant:
         """Return the state's end or `now`, or the start of a live or unimported run if that is earlier."""
         lease = self._states.snapshot.lease
         runs = self._states.snapshot.runs
-        inactive = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
-        inactive |= {run for run in dead_runs(lease, runs, now) if not needs_import(runs[run])}
-        return min([self.ended_at or now, *(runs[run].record.started_at for run in runs.keys() - inactive)])
+        recorded = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
+        without_effects = {run for run in dead_runs(lease, runs, now) if not needs_import(runs[run])}
+        starts = [runs[run].record.started_at for run in runs.keys() - recorded - without_effects]
+        return min([self.ended_at or now, *starts])
 
     def desired(self, unit: str) -> DesiredUnit | None:
         """Return a unit's desired document; None outside the ownership set."""
@@ -282,7 +286,7 @@ class SettledState:
         """The declared attestation names, by unit or `ENVIRONMENT_SCOPE`. Scopes without any are omitted."""
         reader = self._states.reader
         files = reader.files(self._desired, self.record.ownership)[FileRole.DESIRED]
-        documents = reader.read_many(codec.DESIRED_UNIT, files, b"attestations")
+        documents = reader.read_many(codec.DESIRED_UNIT, files, containing=b"attestations")
         return _declared(self.record, documents)
 
     @cached_property
@@ -307,22 +311,23 @@ class SettledState:
     def attestations(self) -> Mapping[str, tuple[AttestationReport, ...]]:
         """The status of every declared or recorded name, by scope like `declared`."""
         announced = filter(None, map(self._states.announced_failure, self._states.observed.since(self._observed)))
-        reports = {}
         failures = [failure for failure in announced if failure.commit == self.settled.source_commit]
+        reports = {}
         for scope in sorted({*self.declared, *self.results}):
             results = dict(self.results.get(scope, {}))
             for failure in (failure for failure in failures if failure.scope == scope):
                 if failure.name not in results or results[failure.name].at <= failure.attestation.at:
                     results[failure.name] = failure.attestation
-            document = replace(self.unit_attestations.get(scope, Attestations(Subject(), {})), results=results)
-            reports[scope] = document_reports(dict.fromkeys((*self.declared.get(scope, ()), *results)), document)
+            stored = self.unit_attestations.get(scope, Attestations(Subject(), results={}))
+            names = dict.fromkeys((*self.declared.get(scope, ()), *results))
+            reports[scope] = document_reports(names, replace(stored, results=results))
         return reports
 
     def _drifted_since(self, revision: Revision) -> Instant | None:
         read = self._states.reader.read
         kind = ObservationType.DRIFT.value
         found = (
-            read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), DRIFTED.encode())
+            read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
             for unit in self.record.ownership
         )
         return min((each.at for each in found if each and each.status == DRIFTED), default=None)
@@ -340,23 +345,27 @@ class SettledState:
     @cached_property
     def _lifetime(self) -> list[Revision]:
         """The observed commits before the state's end, oldest first."""
-        revisions = self._states.observed.since(self._observed)
-        ends = (index for index, pair in enumerate(pairwise(revisions), 1) if self._is_ended_by(*pair))
-        return revisions[: next(ends, None)]
+        lifetime = [self._observed]
+        for parent, revision in pairwise(self._states.observed.since(self._observed)):
+            if self._is_ended_by(parent, revision):
+                break
+            lifetime.append(revision)
+        return lifetime
 
     def _is_ended_by(self, parent: Revision, revision: Revision) -> bool:
         reader = self._states.reader
 
+        def changes_receipt(unit: str) -> bool:
+            return receipt_subject(reader.observed(parent, unit)) != receipt_subject(reader.observed(revision, unit))
+
         def has_condition(at: Revision, unit: str) -> bool:
-            observed = reader.observed(at, unit, b"condition")
+            observed = reader.observed(at, unit, containing=b"condition")
             return observed is not None and observed.condition is not None
 
         changed = reader.changed_units(parent, revision)
-        return any(
-            receipt_subject(reader.observed(parent, unit)) != receipt_subject(reader.observed(revision, unit))
-            for unit in self.record.ownership
-            if unit in changed
-        ) or any(has_condition(revision, unit) and not has_condition(parent, unit) for unit in changed)
+        if any(changes_receipt(unit) for unit in self.record.ownership if unit in changed):
+            return True
+        return any(has_condition(revision, unit) and not has_condition(parent, unit) for unit in changed)
 
 
 def _declared(record: EnvironmentRecord | None, units: Mapping[str, DesiredUnit]) -> dict[str, tuple[str, ...]]:

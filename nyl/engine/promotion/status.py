@@ -22,7 +22,8 @@ def with_promotions(
 ) -> tuple[EnvironmentReport, ...]:
     """Add the status of the paths that lead to each environment. This never changes the exit code."""
     paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}
-    states.batch([*paths, *(path.from_environment for incoming in paths.values() for path in incoming)])
+    sources = [path.from_environment for incoming in paths.values() for path in incoming]
+    states.batch([*paths, *sources])
     return tuple(
         replace(section, promotions=tuple(_status(states, path, revision) for path in paths[section.environment]))
         for section in sections
@@ -31,36 +32,51 @@ def with_promotions(
 
 def _status(states: States, path: PromotionPath, revision: str | None) -> PromotionStatus:
     """Return a path's status, or only its record at a past `revision`. Read errors become its `detail`."""
-    workspace = states.workspace
     status = PromotionStatus(path.name, path.from_environment)
     try:
-        environment = declared_environment(workspace, path.to_environment)
-        store, target = states.read(environment)
-        target = store.read_at(revision) if revision else target
-        if record := target.promotions.get(path.name):
-            status = replace(status, record=summarize_record(record, target, environment))
+        environment = declared_environment(states.workspace, path.to_environment)
+        store, snapshot = states.read(environment)
+        snapshot = store.read_at(revision) if revision else snapshot
+        if record := snapshot.promotions.get(path.name):
+            status = replace(status, record=summarize_record(record, snapshot, environment))
         if revision:
             return status
-        is_paused = target.pause is not None and target.promotion_sequence <= target.pause.promotion_sequence
-        if record and not is_paused and not is_applied(record, target, environment):
-            deploy = command("reconcile", path.to_environment, no_destroy=record.rollback)
-            status = replace(status, command=Sentence(deploy))
-            stored = target.environment_record
-            if stored and record.sequence <= (stored.applied_promotion_sequence or 0):
-                hotfix = f"A reconcile replaces commit {stored.source_commit[:12]}, deployed without a promotion."
-                status = replace(status, warnings=(hotfix, "To keep that hotfix, merge and promote it first."))
-        stages = Stages(workspace, partial(read_states, states))
-        declared = workspace.worktree.promotion_paths
-        source = stages.log(declared_environment(workspace, path.from_environment).name).states
-        request = PromoteRequest(path.name)
-        now = workspace.clock.now()
-        search = Search(path, request, source, target.promotions, now, declared, stages)
-        for notice in rejection_notice(search, record, Severity.WARNING) if record and status.command else ():
-            advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
-            status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
+        is_paused = snapshot.pause is not None and snapshot.promotion_sequence <= snapshot.pause.promotion_sequence
+        if record and not is_paused and not is_applied(record, snapshot, environment):
+            status = _advise_reconcile(status, path, record, snapshot)
+        search = _search(states, path, snapshot)
+        if record and status.command:
+            status = _warn_if_rejected(status, search, record)
         return _with_pending(status, search, is_paused=is_paused)
     except NylError as error:
         return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
+
+
+def _advise_reconcile(
+    status: PromotionStatus, path: PromotionPath, record: PromotionRecord, snapshot: StateSnapshot
+) -> PromotionStatus:
+    status = replace(status, command=Sentence(command("reconcile", path.to_environment, no_destroy=record.rollback)))
+    deployed = snapshot.environment_record
+    if deployed and record.sequence <= (deployed.applied_promotion_sequence or 0):
+        hotfix = f"A reconcile replaces commit {deployed.source_commit[:12]}, deployed without a promotion."
+        return replace(status, warnings=(hotfix, "To keep that hotfix, merge and promote it first."))
+    return status
+
+
+def _search(states: States, path: PromotionPath, target: StateSnapshot) -> Search:
+    workspace = states.workspace
+    stages = Stages(workspace, partial(read_states, states))
+    declared_paths = workspace.worktree.promotion_paths
+    versions = stages.log(declared_environment(workspace, path.from_environment).name).states
+    request = PromoteRequest(path.name)
+    return Search(path, request, versions, target.promotions, workspace.clock.now(), declared_paths, stages)
+
+
+def _warn_if_rejected(status: PromotionStatus, search: Search, record: PromotionRecord) -> PromotionStatus:
+    for notice in rejection_notice(search, record, Severity.WARNING):
+        advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
+        status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
+    return status
 
 
 def summarize_record(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> PromotionSummary:
@@ -68,16 +84,16 @@ def summarize_record(record: PromotionRecord, target: StateSnapshot, environment
     is_used = is_applied(record, target, environment)
     problem = deployment_problem(target) if is_used else None
     return PromotionSummary(
-        record.sequence,
-        record.source_commit,
-        record.state.desired_commit,
-        is_used and problem is None,
-        record.rollback,
-        record.evidence.level,
-        tuple(record.requested.get("by", ())),
-        record.requested.get("at", ""),
-        record.requested.get("reason", ""),
-        problem,
+        sequence=record.sequence,
+        source_commit=record.source_commit,
+        state_revision=record.state.desired_commit,
+        applied=is_used and problem is None,
+        rollback=record.rollback,
+        evidence=record.evidence.level,
+        by=tuple(record.requested.get("by", ())),
+        at=record.requested.get("at", ""),
+        reason=record.requested.get("reason", ""),
+        problem=problem,
     )
 
 
@@ -88,7 +104,6 @@ def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -
     if newest is None or search.is_promoted(newest):
         return status
     if search.previous and search.previous.pauses:
-        # A newer commit may still contain the change that was rolled back, so never call it ready.
         waits_for = (*search.missing(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))
     if is_paused:

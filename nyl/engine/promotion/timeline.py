@@ -76,19 +76,26 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
     entries = walk(access, tip, summaries=False, files=True)
     for position in count():
         entry = next(entries, None)
+        if entry is None:
+            return
         paths = StatePaths(location.get("path", ""))
-        blob = access.documents.find(entry.commit, paths.state) if entry else None
-        if entry is None or blob is None:
+        blob = access.documents.find(entry.commit, paths.state)
+        if blob is None:
             return
         yield Revision(entry.commit, position, paths, _evaluated_at(entry), entry.record.trailers)
-        if origin := _moved_from(access, entry, StoredFile(Origin(entry.commit, paths.state), blob)):
-            access.fetch_history(entry.commit)
-            # The old tips are the last parents: the desired, then the observed one if two refs became one.
-            is_joined = _is_single_ref(location) and not _is_single_ref(origin)
-            parents = stored_parents(access.repository, [entry.commit])[entry.commit]
-            previous = parents[-2 if is_joined and side is FileRole.DESIRED else -1]
-            location = origin
-            entries = walk(access, previous, summaries=False, files=True)
+        if old_location := _moved_from(access, entry, StoredFile(Origin(entry.commit, paths.state), blob)):
+            joins_refs = _is_single_ref(location) and not _is_single_ref(old_location)
+            old_tip = _tip_before_move(access, entry.commit, side, joins_refs=joins_refs)
+            location = old_location
+            entries = walk(access, old_tip, summaries=False, files=True)
+
+
+def _tip_before_move(access: StateAccess, move_commit: str, side: FileRole, *, joins_refs: bool) -> str:
+    access.fetch_history(move_commit)
+    parents = stored_parents(access.repository, [move_commit])[move_commit]
+    if joins_refs and side is FileRole.DESIRED:
+        return parents[-2]
+    return parents[-1]
 
 
 def _is_single_ref(location: Data) -> bool:
@@ -98,12 +105,15 @@ def _is_single_ref(location: Data) -> bool:
 def _moved_from(access: StateAccess, entry: TransitionCommit, state_file: StoredFile) -> Data | None:
     """Return the state's previous location if this commit moved or renamed the whole state."""
     trailers = entry.record.trailers
-    if trailers.get(OPERATION) != "state-move" or parse_transition(access.message(entry.commit)).units:
+    if trailers.get(OPERATION) != "state-move":
+        return None
+    if parse_transition(access.message(entry.commit)).units:
         return None
     record = access.documents.one(codec.STATE_RECORD, state_file)
-    return (
-        record.events[-1].get("from") if record.events and trailers[ENVIRONMENT] in environment_names(record) else None
-    )
+    if not record.events or trailers[ENVIRONMENT] not in environment_names(record):
+        return None
+    move_event = record.events[-1]
+    return move_event.get("from")
 
 
 def _evaluated_at(entry: TransitionCommit) -> Instant:
@@ -118,17 +128,17 @@ class RevisionReader:
     """Reads single documents from revisions. Each blob is parsed at most once."""
 
     access: StateAccess
-    _documents: dict[str, Any] = field(default_factory=dict)
-    _blobs: dict[Origin, str | None] = field(default_factory=dict)
-    _matches: dict[tuple[str, bytes], bool] = field(default_factory=dict)
-    _changes: dict[str, frozenset[str]] = field(default_factory=dict)
+    _parsed_by_blob: dict[str, Any] = field(default_factory=dict)
+    _blob_by_file: dict[Origin, str | None] = field(default_factory=dict)
+    _blob_contains: dict[tuple[str, bytes], bool] = field(default_factory=dict)
+    _changes_by_commit: dict[str, frozenset[str]] = field(default_factory=dict)
 
     def read(self, kind: Codec[_T], revision: Revision, path: str, containing: bytes = b"") -> _T | None:
         """Return a document; None if its file does not exist or lacks the text `containing`."""
         origin = Origin(revision.commit, path)
-        if origin not in self._blobs:
-            self._blobs[origin] = self.access.documents.find(revision.commit, path)
-        blob = self._blobs[origin]
+        if origin not in self._blob_by_file:
+            self._blob_by_file[origin] = self.access.documents.find(revision.commit, path)
+        blob = self._blob_by_file[origin]
         return self.read_many(kind, {path: StoredFile(origin, blob)}, containing).get(path) if blob else None
 
     def read_many(self, kind: Codec[_T], files: Mapping[str, StoredFile], containing: bytes = b"") -> dict[str, _T]:
@@ -136,14 +146,15 @@ class RevisionReader:
         documents = self.access.documents
         if containing:
             unread = documents.contents(
-                file.blob for file in files.values() if (file.blob, containing) not in self._matches
+                file.blob for file in files.values() if (file.blob, containing) not in self._blob_contains
             )
-            self._matches |= {(blob, containing): containing in content for blob, content in unread.items()}
-            files = {name: file for name, file in files.items() if self._matches[file.blob, containing]}
+            for blob, content in unread.items():
+                self._blob_contains[blob, containing] = containing in content
+            files = {name: file for name, file in files.items() if self._blob_contains[file.blob, containing]}
         for file in files.values():
-            if file.blob not in self._documents:
-                self._documents[file.blob] = documents.one(kind, file)
-        return {name: self._documents[file.blob] for name, file in files.items()}
+            if file.blob not in self._parsed_by_blob:
+                self._parsed_by_blob[file.blob] = documents.one(kind, file)
+        return {name: self._parsed_by_blob[file.blob] for name, file in files.items()}
 
     def files(self, revision: Revision, units: Iterable[str]) -> Mapping[FileRole, Mapping[str, StoredFile]]:
         """Return the units' files by role and unit, without artifacts and observations."""
@@ -161,9 +172,9 @@ class RevisionReader:
 
     def changed_units(self, parent: Revision, revision: Revision) -> frozenset[str]:
         """Return the units whose observed documents a commit added, changed or deleted."""
-        if revision.commit not in self._changes:
+        if revision.commit not in self._changes_by_commit:
             files = map(revision.paths.parse, self.access.changed_paths(parent.commit, revision.commit))
-            self._changes[revision.commit] = frozenset(
+            self._changes_by_commit[revision.commit] = frozenset(
                 file.unit for file in files if file and file.role is FileRole.OBSERVED
             )
-        return self._changes[revision.commit]
+        return self._changes_by_commit[revision.commit]
