@@ -1,4 +1,9 @@
-"""Render and resolve a preview's recorded units again, for `nyl preview down --source`."""
+"""Correct a preview's broken teardowns with the specs of another commit, for `nyl preview down --source`.
+
+A removal normally uses each unit's recorded spec. If that has a typo, such as `teardown: mr db`, it fails every time.
+The user commits a fix and passes `--source HEAD`. `corrections_at` then renders the preview at that commit, resolves
+the units' references, and returns the documents to tear them down with.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -24,14 +29,18 @@ from nyl.state.model.documents import DesiredUnit
 
 
 class Corrections(Struct, frozen=True):
-    """The documents that replace recorded ones, and the reasons that others keep their recorded spec."""
+    """The corrected documents by unit, and a warning for each error that prevented a correction."""
 
     documents: Mapping[str, DesiredUnit] = {}
     warnings: tuple[Diagnostic, ...] = ()
 
 
 def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corrections:
-    """Return the recorded units as a commit declares them. The others keep their recorded spec."""
+    """Return the recorded units as a commit declares them.
+
+    A unit that is omitted is torn down with its recorded spec and the commit's files. That happens silently if the
+    commit has no replacement for it, and with a warning if the replacement has an error.
+    """
     preview = ledger.snapshot.environment
     try:
         prepared = _prepare(invocation, ledger, commit)
@@ -83,6 +92,7 @@ class _Values(Struct, frozen=True):
         raise NylError(Code.VALUE_UNRESOLVED, f"{address} is not up to date.", "remove the reference")
 
     def _has_recorded_value(self, reference: Reference) -> bool:
+        """Return whether the recorded spec resolved the very same reference in this field."""
         if reference.pointer not in self.recorded.provenance:
             return False
         return bool(get(self.recorded.spec, reference.pointer) == get(self.unit.rendered.spec, reference.pointer))
@@ -97,6 +107,7 @@ def _prepare(invocation: Invocation, ledger: Ledger, commit: str) -> PreparedEnv
     recorded_environment = workspace.worktree.environments[name]
     if template := workspace.project_at(commit).templates.get(preview.template):
         preview = replace(preview, labels=template.labels, spec=template.spec)
+    # Rendering takes the environment from the workspace, so replace it there until the commit is rendered.
     workspace.use_previews({name: preview_environment(name, preview)})
     try:
         return invocation.prepare_at(name, commit)
@@ -105,6 +116,7 @@ def _prepare(invocation: Invocation, ledger: Ledger, commit: str) -> PreparedEnv
 
 
 def _can_replace(unit: CheckedUnit, recorded: DesiredUnit) -> bool:
+    """Return whether a declared unit has a teardown to offer: it has the same kind and, if a Command, a `teardown`."""
     rendered = unit.rendered
     if (rendered.api_version, rendered.kind) != (recorded.unit.api_version, recorded.unit.kind):
         return False
@@ -112,6 +124,11 @@ def _can_replace(unit: CheckedUnit, recorded: DesiredUnit) -> bool:
 
 
 def _corrected(prepared: PreparedEnvironment, unit: CheckedUnit, recorded: DesiredUnit, values: _Values) -> DesiredUnit:
+    """Return the recorded document with the declared unit's spec and files.
+
+    Raises NylError if a reference cannot be resolved, or if the new teardown would miss recorded resources, because a
+    Command drops a claim or Kubernetes manifests are published in another location.
+    """
     spec = unit.rendered.spec
     if unit.is_script:
         dropped = sorted({*recorded.spec.get("claims", ())} - {*spec.get("claims", ())})
@@ -122,6 +139,7 @@ def _corrected(prepared: PreparedEnvironment, unit: CheckedUnit, recorded: Desir
 
         check_same_place(recorded.spec, prepared.rendered.source_project.project)
     resolved = substitute(spec, {reference.pointer: values.of(reference) for reference in unit.references})
+    # A driver may add further inputs to the spec. `completions` always computes them, so it does not return None.
     complete = completions(prepared.name, prepared.rendered.source_project)
     completion = complete(unit, resolved)
     assert completion is not None

@@ -1,4 +1,16 @@
-"""`nyl preview up`: record a preview at HEAD, and reconcile it."""
+"""`nyl preview up`: record a preview at HEAD, and reconcile it.
+
+The first `up` creates the preview's state from an EnvironmentTemplate, and each later one renews its expiry. Usually
+one reconcile is enough, but `_deploy` adds others so that no operator is needed:
+
+1. If a Command gives up a claim, it is torn down first. Its new receipt would make nyl forget the old teardown.
+2. The commit is deployed, and removed units are torn down.
+3. If step 2 finds that a Command was renamed without `movedFrom`, the old unit is torn down, and the new one runs
+   again. Otherwise, another reconcile recreates any declared unit that step 2 has torn down.
+
+`revival.py` computes the state changes for these steps. Each reconcile returns a `section` of a report, and the
+sections are combined into one.
+"""
 
 from collections.abc import Iterator, Mapping, Set
 from contextlib import closing, suppress
@@ -61,6 +73,7 @@ def deploy_preview(
         section = _deploy(states, request, lookup, template, existing)
     except NylError as error:
         section = EnvironmentReport.failed(name, error)
+    # `_deploy` adds the preview to the workspace's environments before it changes the state.
     may_have_changed = name in workspace.worktree.environments and name not in workspace.worktree.declared
     if may_have_changed:
         with suppress(NylError):  # the section reports an unavailable or unreadable state
@@ -86,7 +99,7 @@ def _deploy(
         return EnvironmentReport(name, diagnostics=problems)
     record = PreviewRecord(template.name, commit, workspace.clock.now() + template.ttl, template.labels, template.spec)
     workspace.use_previews({name: replace(preview_environment(name, record), location=template.location)})
-    project = workspace.project_at(commit)
+    project = workspace.project_at(commit)  # it now includes the preview
     if existing is None:
         _create(states, request, record)
     else:
@@ -97,16 +110,21 @@ def _deploy(
     units = project.render_adding(environment, Problems()).units
 
     def renew(transaction: Transaction, session: Session) -> None:
+        """Once a reconcile has the lease, repeat the checks, and store the commit with a new expiry."""
         _check_template(session.snapshot, template.name)
         _check_publication_unmoved(session.snapshot, project)
         renewed = replace(record, expires_at=workspace.clock.now() + template.ttl)
         write_record(transaction, session, "preview-up", renewed, (commit,), partial(revive, declared=declared))
 
     request = replace(request, deletions=replace(request.deletions, teardown=True))
+    # 1. Tear down the Commands that give up a claim.
     claim_section = _tear_down_for_lost_claims(states, request, lookup, record, units, existing) if existing else None
+    # A section has no run ID if it failed early. Deploying now would make nyl forget the old teardowns.
     if claim_section is not None and claim_section.run is None and not _was_removed(claim_section):
         return claim_section
+    # 2. Deploy the commit.
     section = _reconcile(states, request, lookup, record, renew)
+    # 3. Finish the work that one run cannot do.
     if renamed := _renamed_in(states, section, declared):
         teardown_section = _tear_down_renamed(workspace, _with_approvals_of(request, renamed), lookup, declared)
         redeployed = reconcile(workspace, _with_approvals_of(request, declared), lookup, renew).environments[0]
@@ -125,6 +143,7 @@ def _deploy(
 def _reconcile(
     states: States, request: ReconcileRequest, lookup: ApproverLookup | None, record: PreviewRecord, renew: LeaseHook
 ) -> EnvironmentReport:
+    """Reconcile the preview. If a removal had the lease that this run waited for, create the preview again."""
     (name,) = request.selection.names
     (section,) = reconcile(states.workspace, request, lookup, renew).environments
     if _was_removed(section):
@@ -136,6 +155,11 @@ def _reconcile(
 
 
 def _needs_recreation(section: EnvironmentReport) -> bool:
+    """Return whether a run without failures has torn down a unit that is still declared.
+
+    That follows a change of kind or an interrupted removal. A run does not recreate such a unit, and reports the
+    remaining work in `exit_hints`, which a reconcile uses for no other purpose.
+    """
     has_failure = any(row.verdict in (Result.FAILED, Result.UNCERTAIN) for row in section.units)
     return bool(section.exit_hints) and not has_failure
 
@@ -148,6 +172,7 @@ def _tear_down_for_lost_claims(
     units: Mapping[str, RenderedUnit],
     snapshot: StateSnapshot,
 ) -> EnvironmentReport | None:
+    """Tear down the Commands that give up a claim, in a run that executes no unit. Return None if there are none."""
     workspace = states.workspace
 
     def tear_down(names: frozenset[str]) -> EnvironmentReport:
@@ -157,12 +182,14 @@ def _tear_down_for_lost_claims(
             changes = partial(request_claim_teardowns, names=names, request=teardown_request)
             write_record(transaction, session, "preview-up", record, (record.source_commit,), changes)
 
+        # Process only the deletions of `names`, even if other units depend on them.
         deletions = replace(request.deletions, only=True, dependents=True, scope=names)
         limited = replace(_with_approvals_of(request, names), deletions=deletions)
         return reconcile(workspace, limited, lookup, request_teardowns).environments[0]
 
     started = (document for ref in snapshot.runs.values() for document in ref.desired.values())
     if any(document.unit.kind == SCRIPT_KIND and "claims" in document.spec for document in started):
+        # The claims of an unfinished run reach the state only with its import. A run that tears down no unit does that.
         import_section = tear_down(frozenset())
         after_import = _fetch_state(states, snapshot.environment)
         if import_section.run is None or after_import is None:
@@ -175,6 +202,7 @@ def _tear_down_for_lost_claims(
 def _forgotten_teardown_warnings(
     before: StateSnapshot, units: Mapping[str, RenderedUnit], section: EnvironmentReport
 ) -> Iterator[Diagnostic]:
+    """Warn about the Commands whose new receipt has made nyl forget an earlier teardown."""
     for row in section.units:
         if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
             continue
@@ -187,6 +215,7 @@ def _forgotten_teardown_warnings(
 
 
 def _renamed_in(states: States, section: EnvironmentReport, declared: Set[str]) -> Set[str]:
+    """Return the removed Commands whose teardown a run skipped, because a declared unit has the same resources."""
     if not any(row.stop and row.stop.cause is Cause.SHARED_RESOURCES for row in section.units):
         return frozenset()
     snapshot = _fetch_state(states, section.environment)
@@ -210,8 +239,9 @@ def _tear_down_renamed(
 
 
 def _with_approvals_of(request: ReconcileRequest, units: Set[str]) -> ReconcileRequest:
+    """Keep only the approvals of these units, because a run rejects those of units that it does not process."""
     kept: list[str] = []
-    for approval in request.approval.units:
+    for approval in request.approval.units:  # such as `db` or `pr-7/db=DIGEST`
         address, _, _digest = approval.partition("=")
         _environment, _, unit = address.rpartition("/")
         if unit in units:
@@ -237,7 +267,7 @@ def _was_removed(section: EnvironmentReport) -> bool:
 
 
 def _template(project: Project, template_name: str | None, existing: StateSnapshot | None) -> EnvironmentTemplate:
-    """Select a template. Raises NYL-PREVIEW-INVALID."""
+    """Select the given template, or else the preview's recorded one or the only one. Raises NYL-PREVIEW-INVALID."""
     templates = project.templates
     recorded = existing.record.preview if existing else None
     if not templates:
@@ -270,10 +300,14 @@ def _check_template(snapshot: StateSnapshot, template: str) -> None:
 
 
 def _check_publication_unmoved(snapshot: StateSnapshot, project: Project) -> None:
+    """Raise NYL-PREVIEW-INVALID if the commit would publish the preview's Kubernetes manifests in another location.
+
+    A later teardown would miss those in the old one. A unit without a uid has never run, or was torn down.
+    """
     for documents in (snapshot.desired, *(run.desired for run in snapshot.runs.values())):
         for document in documents.values():
             if document.unit.kind == PUBLICATION_KIND and document.unit.uid:
-                from nyl.units.publication.copies import check_same_place
+                from nyl.units.publication.copies import check_same_place  # keeps start-up fast
 
                 check_same_place(document.spec, project)
 

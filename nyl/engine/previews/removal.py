@@ -1,6 +1,14 @@
 """`nyl preview down` and `prune`: tear down a preview's units, then delete its refs.
 
-A removal first makes the preview expire. Whatever interrupts it, the next `prune` therefore continues it.
+`remove_preview` and `prune_previews` call `_remove` for each preview. It works from the state alone, in these steps:
+
+1. A run (`_Removal`) makes the preview expire, so that the next `prune` continues an interrupted removal.
+2. That run tears down all units. It *refuses* a unit if, for example, dev has claimed its resources since.
+3. After a refusal, a second run releases the units that own no resources, and tries the others again.
+4. If no unit remains, the refs are deleted.
+
+A Command is torn down with its last successful spec, and also with the specs of its failed executions since then, which
+its document keeps in `attempts.versions`. With --source, `corrections.py` replaces a broken teardown.
 """
 
 import shlex
@@ -99,6 +107,8 @@ def prune_previews(workspace: Workspace, request: TeardownRequest) -> Report:
 
 
 class _Refusals(Struct, frozen=True):
+    """The units whose claims a run refused, and those of them that can be released because they own no resource."""
+
     units: frozenset[str] = frozenset()
     releasable: frozenset[str] = frozenset()
 
@@ -106,7 +116,8 @@ class _Refusals(Struct, frozen=True):
 class _Removal(TeardownRun):
     """Tears down all units, regardless of approvals, holds, policies and Retain.
 
-    `refused` has the units whose claims an earlier attempt refused, and whether other environments own them all.
+    Once it has the lease, `report` calls `_expire`, `_resolve`, `_teardowns` and `_conclude`. `refusals` starts as the
+    result of the previous run, and `_teardowns` replaces it with that of this one.
     """
 
     def __init__(
@@ -138,9 +149,11 @@ class _Removal(TeardownRun):
         write_record(transaction, session, _OPERATION, replace(record, expires_at=self._workspace.clock.now()))
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
+        """Read the units to tear down, and set up their teardowns (`_lifecycle`)."""
         desired = {name: _without_hold(document) for name, document in snapshot.desired.items()}
-        unheld = replace(snapshot, desired=desired, dead_holds={})
+        unheld = replace(snapshot, desired=desired, dead_holds={})  # also ignore the holds of dead runs
         self._ledger = load_ledger(self._transaction.store, unheld, units={}, now=self._workspace.clock.now())
+        # A unit without a uid has never run, or was torn down.
         self._units = frozenset(name for name, document in self._ledger.recorded.items() if document.unit.uid)
         permissions = Permissions(
             allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
@@ -160,6 +173,7 @@ class _Removal(TeardownRun):
         return replace(super()._conclude(), repeated=self._continuation)
 
     def _teardowns(self) -> Iterator[Agenda]:
+        """Request every unit's deletion, and yield the teardowns. The rest of the method follows their execution."""
         ledger = self._ledger
         claims = self._lifecycle.claims
         for name in self._units & ledger.recorded.keys():
@@ -167,14 +181,18 @@ class _Removal(TeardownRun):
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
         self._report_doubtful_units()
-        teardowns.decide()
+        teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
         refused = [name for name, request in claims.requests.items() if request.error and self._may_release(name)]
         releasable = frozenset(name for name in refused if claims.is_owned_elsewhere(name))
         self.refusals = _Refusals(frozenset(refused), releasable)
 
     def _may_release(self, name: str) -> bool:
-        """A claim such as `db/pr-7` is refused if `dev` renders it too, but the resource is still the preview's."""
+        """Return False if a refused unit must stay in the state, instead of being passed to the second run.
+
+        Suppose that --source gives a Command its first claim, `db/pr-7`. That is refused if dev renders it too, but the
+        name shows that the resource is still the preview's.
+        """
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
         return not adds_own_claim(self._corrected_by_source[name], self._ledger.recorded[name])
@@ -192,16 +210,20 @@ class _Removal(TeardownRun):
 def document_to_remove(recorded: DesiredUnit, observed: ObservedUnit | None, *, was_refused: bool) -> DesiredUnit:
     """Return the document that a preview's unit is torn down with, including the failed executions to tear down.
 
-    `was_refused` is true if an earlier attempt at this removal refused the unit's claims.
+    `was_refused` is true if the removal's first run refused the unit's claims.
     """
     document = for_teardown(_with_failed_execution(recorded, observed), observed)
     if was_refused and observed is not None and observed.receipt is not None:
+        # Use only the last success: a dead run may have recorded a Terraform backend that it was never allowed to use.
         return without_attempts(document, observed)
     return document
 
 
 def with_removal_request(document: DesiredUnit, requested: TeardownRequested, *, destroys: bool) -> DesiredUnit:
-    """Mark a preview's unit to be torn down, or else released. A teardown that has started keeps its progress."""
+    """Mark a preview's unit to be torn down, or else released. A teardown that has started keeps its progress.
+
+    Its `twin`, another unit that was recorded as having the same resources, is cleared.
+    """
     intent = DeletionIntent.TEARDOWN if destroys else DeletionIntent.RETAIN
     deletion = Deletion(DeletionReason.DECOMMISSION, intent, requested=requested)
     if document.deletion is not None:
@@ -210,7 +232,10 @@ def with_removal_request(document: DesiredUnit, requested: TeardownRequested, *,
 
 
 def _open_states(workspace: Workspace, name: str | None = None) -> States:
-    """Tolerate an invalid checkout, such as the last commit of an abandoned pull request."""
+    """Make the workspace tolerate an invalid checkout, such as the last commit of an abandoned pull request.
+
+    An invalid `nyl.toml` is replaced with that of the preview `name`. `prune` has no name, and raises the error.
+    """
     try:
         workspace.config  # noqa: B018
     except NylError:
@@ -222,6 +247,7 @@ def _open_states(workspace: Workspace, name: str | None = None) -> States:
 
 
 def _use_config_of_preview(workspace: Workspace, name: str) -> None:
+    """Read the preview's state with the default settings, and then load those of the commit that it has deployed."""
     workspace.config = load_config(b"", FILE_NAME)
     workspace.tolerate_invalid_resources()
     if state := States(workspace).preview(name):
@@ -233,6 +259,7 @@ def _use_config_of_preview(workspace: Workspace, name: str) -> None:
 def _remove(
     states: States, request: TeardownRequest, snapshot: StateSnapshot, *, expired_only: bool
 ) -> EnvironmentReport:
+    """Remove one preview. With `expired_only`, stop if it has been renewed. Errors become part of the report."""
     workspace = states.workspace
     name = request.environment
     record = snapshot.record.preview
@@ -243,6 +270,7 @@ def _remove(
         check_name(states, name)
         environment = preview_environment(name, record)
         workspace.use_previews({name: environment})
+        # The preview's branch may have moved the project to another directory.
         workspace.preview_path = (snapshot.record.project or {}).get("path")
         section = _tear_down(workspace, request, environment, expired_only=expired_only)
         preview = replace(preview, expires_at=min(record.expires_at, workspace.clock.now()))
@@ -270,6 +298,7 @@ def _tear_down(
         section = run.report()
         if not run.refusals.units or run.ended_early:
             return section
+        # The first run has made the preview expire. If an `up` has renewed it since, the second one stops.
         second = _Removal(invocation, request, environment, run.refusals, expired_only=True).report()
     kept = (_kept_warning(environment.name, unit) for unit in sorted(run.refusals.releasable))
     return combined(section, replace(second, diagnostics=(*kept, *second.diagnostics)))
@@ -277,15 +306,15 @@ def _tear_down(
 
 def _check_empty(store: StateStore, section: EnvironmentReport) -> None:
     """Raise NYL-PREVIEW-CHANGED if a unit remains. A teardown succeeds even if a new hold has stopped a unit."""
-    commit = section.desired
+    commit = section.desired  # a preview has one ref for its desired and observed documents
     assert commit is not None
     documents = store.access.documents.state(desired_commit=commit, observed_commit=commit).desired
     if any(document.unit.uid for document in documents.values()):
-        raise changed_error(section.environment, how="held a unit of")
+        raise changed_error(section.environment, how="held a unit of")  # "Another command held a unit of preview..."
 
 
 def _delete_refs(states: States, request: TeardownRequest, expected_commit: str | None) -> None:
-    """Raise NYL-PREVIEW-CHANGED if a run has used the preview since its state was at `expected`."""
+    """Raise NYL-PREVIEW-CHANGED if a run has used the preview since its state was at `expected_commit`."""
     workspace = states.workspace
     name = request.environment
     store = states.store_at(name, StateLocation.of_preview(name))
@@ -302,7 +331,7 @@ def _clean_up(states: States, request: TeardownRequest) -> EnvironmentReport:
     """Delete the refs of a command that outlived the preview's removal, or warn if they have results."""
     name = request.environment
     refs = states.store_at(name, StateLocation.of_preview(name)).access.look()
-    if refs.state:
+    if refs.state:  # The state ref exists, although no preview was found on it.
         return EnvironmentReport(name, preview=PreviewReport(name))
     result_warnings = tuple(late_run_warnings(states, name, refs.commits))
     has_leftover_refs = bool(refs.commits)
@@ -319,10 +348,12 @@ def _is_expired(workspace: Workspace, snapshot: StateSnapshot) -> bool:
 
 
 def _with_failed_execution(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Releases up to 0.3.0 recorded no versions, and no claims that a killed run may have been refused."""
+    """Add a Command's failed last execution to `attempts.versions`, which nyl up to 0.3.0 did not record."""
     attempts = attempts_of(document, observed)
+    # Without an earlier success, the document itself is torn down.
     if attempts.succeeded is None or attempts.versions:
         return document
+    # A dead run may have been refused these claims, so the resources may belong to another unit.
     if "claims" in document.spec:
         return document
     return with_own_version(document, observed)

@@ -1,4 +1,16 @@
-"""Decide how `nyl preview up` changes the teardowns that would otherwise need an operator."""
+"""Request and withdraw teardowns for `nyl preview up`, so that a preview needs no operator.
+
+`deployment.py` handles these cases, in this order:
+
+1. A Command's claim changes from `db/a` to `db/b`. `commands_losing_claims` finds it, and `request_claim_teardowns` has
+   its old teardown run before the deployment.
+2. A teardown has failed, but the commit declares the unit. `revive` makes it active again for the deployment.
+3. `web` is renamed to `site` without `movedFrom`. The deployment records `site` as the *successor* of `web`, and skips
+   the teardown of `web`, which would delete the resources of `site`. `renamed_commands` finds the pair, and
+   `request_renamed_teardowns` has `web` torn down and `site` run again.
+
+The changes are returned as a `DraftTransition`, which the caller commits. `SCRIPT_KIND` is the kind Command.
+"""
 
 from collections.abc import Mapping, Set
 
@@ -22,10 +34,7 @@ from nyl.units.claims import ABSENT
 
 
 def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
-    """Abandon the unfinished teardowns of the declared units, which then run again with their corrected specs.
-
-    The teardown of a renamed Command is withdrawn too, because it must not follow its twin's execution.
-    """
+    """Withdraw the unfinished teardowns that would obstruct a deployment of the `declared` units."""
     desired = dict[str, DesiredUnit]()
     observed = dict[str, ObservedUnit | None]()
     for name, document in snapshot.desired.items():
@@ -33,20 +42,24 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
             continue
         is_requested_or_started = is_permitted(document)
         if name in declared and is_in_progress(document):
+            # The teardown has started, so the unit runs again, with its corrected spec.
             before = snapshot.observed.get(name)
             desired[name] = _must_run_again(mark_active(document), before)
             if before is not None:
                 has_other_records = bool(before.receipt or before.repair or before.claims)
+                # None deletes the observed document.
                 observed[name] = replace(before, condition=None, teardown=None) if has_other_records else None
         elif name in declared and document.deletion.reason is DeletionReason.DECOMMISSION:
+            # A removal of the whole preview has not reached this unit.
             desired[name] = mark_active(document)
         elif is_requested_or_started and _successor_of(document, declared):
+            # The teardown of a renamed Command must not follow its successor's execution.
             desired[name] = without_teardown(document)
     return DraftTransition(desired=desired, observed=observed)
 
 
 def renamed_commands(snapshot: StateSnapshot, declared: Set[str]) -> dict[str, str]:
-    """Return the leaving Commands whose teardown would delete a declared unit's resources, each with that twin."""
+    """Return the removed Commands that have a declared successor, as in `{"web": "site"}`."""
     successors = {name: _successor_of(document, declared) for name, document in snapshot.desired.items()}
     return {name: successor for name, successor in successors.items() if successor}
 
@@ -54,13 +67,14 @@ def renamed_commands(snapshot: StateSnapshot, declared: Set[str]) -> dict[str, s
 def request_renamed_teardowns(
     snapshot: StateSnapshot, declared: Set[str], request: TeardownRequested
 ) -> DraftTransition:
-    """Request the teardown of the renamed Commands, and make their twins run again afterwards."""
+    """Request the teardown of the renamed Commands, and make their successors run again afterwards."""
     desired = dict[str, DesiredUnit]()
     for name, successor in renamed_commands(snapshot, declared).items():
         document = snapshot.desired[name]
         successor_document = snapshot.desired.get(successor)
         assert document.deletion is not None
         desired[name] = replace(document, deletion=replace(document.deletion, requested=request))
+        # A unit without a uid has never run, or was torn down.
         if successor_document is not None and successor_document.unit.uid is not None:
             desired[successor] = _must_run_again(successor_document, snapshot.observed.get(successor))
     return DraftTransition(desired=desired)
@@ -69,6 +83,8 @@ def request_renamed_teardowns(
 def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, RenderedUnit]) -> frozenset[str]:
     """Return the recorded Commands that must be torn down first, because they drop a claim or pass it to another."""
     declared_claims = {name: named_claims(unit.spec) for name, unit in units.items() if unit.kind == SCRIPT_KIND}
+    # A unit cannot be renamed while it is being deleted, so one with a new `movedFrom` is skipped. `deployment.py` only
+    # warns if that loses its old teardown.
     renamed = {old for name, unit in units.items() if name not in snapshot.desired for old in unit.former_names}
     losing = set[str]()
     for name, document in snapshot.desired.items():
@@ -77,8 +93,10 @@ def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, Rendered
         if not has_teardown or document.hold or name in renamed:
             continue
         new_claims = declared_claims.get(name, {})
+        # A claim maps a resource's name to its instance ID. With `ABSENT`, only the names are compared.
         dropped = {each: ABSENT for each in script_claims(document, observed) if each not in new_claims}
         is_taken_over = any(shared_resource(dropped, other) for other in declared_claims.values())
+        # A Command that no longer has any claims, such as a removed one, goes first only if another takes one over.
         if dropped and (new_claims or is_taken_over):
             losing.add(name)
     return frozenset(losing)
@@ -97,10 +115,12 @@ def request_claim_teardowns(snapshot: StateSnapshot, names: Set[str], request: T
 
 
 def _successor_of(document: DesiredUnit, declared: Set[str]) -> str | None:
+    """Return the declared unit that appears to manage the same resources as a removed Command."""
     is_leaving_command = document.lifecycle is LifecycleState.DELETING and document.unit.kind == SCRIPT_KIND
     successor = document.deletion.successor if document.deletion and is_leaving_command else None
     return successor if successor in declared else None
 
 
 def _must_run_again(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+    """Record that an execution of the unchanged document has started, so that its receipt is no longer current."""
     return start_record(document, previous=document, observed=observed)

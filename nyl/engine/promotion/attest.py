@@ -1,4 +1,12 @@
-"""`nyl attest`: record the result of a test or review that ran outside nyl."""
+"""`nyl attest`: record the result of a test or review that ran outside nyl.
+
+A result is normally *stored* in nyl's state, under the lease, together with its `Subject`: the receipts that were
+tested. But suppose that `qa` fails for commit B after dev has deployed C, or while a run has the lease. With
+`--expect-revision B`, the `fail` is *announced* instead, in the message of a state commit that changes no file. That
+needs no lease, and still blocks the promotion of B.
+
+`scope` is the attested unit's name, or the empty string (`ENVIRONMENT_SCOPE`) for the whole environment.
+"""
 
 import re
 from collections.abc import Mapping
@@ -72,10 +80,10 @@ class AttestRequest(Struct, frozen=True):
 def attest(
     workspace: Workspace, operation: StateOperation, request: AttestRequest, lookup: ApproverLookup | None = None
 ) -> Report:
-    """Record an attestation in one observed commit, unless it already has this result.
+    """Record an attestation in one state commit, unless it already has this result.
 
-    A `fail` for a named commit is always recorded, if necessary only in a commit message and without the lease. Raises
-    NYL-UNIT-UNKNOWN, NYL-ATTESTATION-UNDECLARED, NYL-ATTESTATION-STALE and the errors of `operate`.
+    Raises NYL-UNIT-UNKNOWN, NYL-ATTESTATION-UNDECLARED, NYL-ATTESTATION-STALE and the errors of `operate_on`, which
+    takes the lease and commits a change.
     """
     environment = operation.environment
     identity = commit_identity(workspace, operation.author)
@@ -85,6 +93,7 @@ def attest(
     recorder = _Recorder(workspace, store, request, scope, attester)
     if not request.rejects_commit:
         return operate_on(workspace, store, operation, recorder.store_result)
+    # A `fail` for a named commit is always recorded, so first try to store it without waiting for the lease.
     try:
         return operate_on(workspace, store, replace(operation, wait_lease=None), recorder.store_result)
     except LeaseUnavailable as error:
@@ -92,6 +101,7 @@ def attest(
         if error.holder.operation == "state-move":
             return operate_on(workspace, store, operation, recorder.store_result)
 
+    # Another run has the lease, so announce the failure.
     snapshot = store.read()
     actor = Actor(identity, new_id(), workspace.clock.now())
     store.check_project(snapshot)
@@ -99,6 +109,7 @@ def attest(
     landed = Landed(desired=None, observed=None)
     if not change.transition.empty:
         landed = announce(store.access, identity, transition_of(workspace, operation, change, actor), snapshot)
+    # An announcement does not stop the units that require the attestation. With --wait-lease, also try to store it.
     if operation.wait_lease:
         with suppress(LeaseUnavailable):
             operate_on(workspace, store, operation, recorder.store_result)
@@ -108,6 +119,8 @@ def attest(
 
 @dataclass(frozen=True)
 class _Recorder:
+    """Builds the state change for one request."""
+
     workspace: Workspace
     store: StateStore
     request: AttestRequest
@@ -115,6 +128,7 @@ class _Recorder:
     attester: Approver
 
     def store_result(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
+        """Store the result with the deployed receipts, or else announce a `fail` for a named commit."""
         request = self.request
         scope = self.scope
         try:
@@ -169,10 +183,12 @@ class _Recorder:
         newest = next((result for result in results if result.commit == commit), None)
         if newest is None or not newest.failed:
             return False
+        # A result that is only in a checkpoint is not permanent, because its run may be discarded.
         is_in_checkpoint = newest.position < 0
         return not is_in_checkpoint
 
     def _describe(self, transition: DraftTransition, extra_fields: Mapping[str, str]) -> StateChange:
+        """Add the commit message's summary, the end of its headline (`count`), and the report's details."""
         request = self.request
         scope = self.scope
         described = {**({"unit": scope} if scope else {}), "name": request.name, "result": request.result.value}
@@ -204,6 +220,7 @@ class _Recorder:
             declared += environment_names(snapshot.environment_record)
         if desired:
             declared += declared_names(desired.spec, external=True)
+        # The tested commit is loaded only if the deployed version lacks the name.
         if name not in declared:
             declared += _declared_at(self.workspace, commit, environment, scope)
         if name in declared:
@@ -310,6 +327,7 @@ def _unit_subject(snapshot: StateSnapshot, unit: str, name: str) -> Subject:
     if desired.deletion is not None or desired.lifecycle is LifecycleState.RETAINED:
         raise _stale(snapshot, unit, "it has left the environment or is being torn down")
     subject = receipt_subject(observed)
+    # `has_attempt` finds an execution that started after the receipt, and has not succeeded.
     if subject is None or subject.execution_key != desired.execution_key or has_attempt(desired, observed):
         raise _stale(snapshot, unit, "its latest changes are not deployed")
     return subject

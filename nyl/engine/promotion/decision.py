@@ -1,6 +1,17 @@
-"""Choose the settled state that `nyl promote` copies, or refuse the promotion.
+"""Choose the version that `nyl promote` copies from a source environment to a target, or refuse the promotion.
 
-A state qualifies if it has the evidence that the PromotionPath requires and no stage has rejected it.
+A PromotionPath, or "path", connects the two, such as dev and prod. Here, a "state" is one of the source's versions. It
+*qualifies* if it has the attestations and soak time that the path requires (its "evidence"), and is not *rejected* by a
+failed test or a rollback in the target, the source or an earlier environment (the "stages").
+
+The target stores a *record* of each promotion, numbered by `sequence`. Suppose that it has received v1 and then v2:
+
+* `nyl promote` selects the newest state that qualifies, such as v3.
+* `--revision v1` *names* a version. It is a rollback, which *restores* the record of v1 and rejects v2. The next
+  promotion must name its version too (`record.pauses`).
+* If no reconcile has deployed v2, that rollback only *withdraws* it, and the next promotion need not name a version.
+
+`decide` is the entry point. A `Search` answers its questions about the states and records.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -80,18 +91,24 @@ class PromoteRequest(Struct, frozen=True):
 
 
 class Promotion(Struct, frozen=True):
-    """The decision to record a state, or to repeat the `restored` record, whose state may no longer be known."""
+    """The decision to record a state, or to repeat the `restored` record."""
 
     state: SettledState | None
+    """None if the source's history no longer has the state of the restored record."""
     sequence: int
     rollback: bool
     restored: PromotionRecord | None = None
     overridden: tuple[Rejection, ...] = ()
+    """The version's rejections, which the request's options accept."""
     withdraws: bool = False
 
 
 class Search(Struct, frozen=True, dict=True):
-    """A request's view of the source's states and the target's records. Without `stages`, it reads no history."""
+    """The source's `states` and the target's newest `records`, by path, as one request sees them.
+
+    `stages` reads the histories of the source repository and of all stages. Without it, the checks that need those
+    histories find nothing.
+    """
 
     path: PromotionPath
     request: PromoteRequest
@@ -103,12 +120,12 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def record(self) -> PromotionRecord | None:
-        """The path's current record."""
+        """The newest record that is stored under the path's name."""
         return self.records.get(self.path.name)
 
     @property
     def previous(self) -> PromotionRecord | None:
-        """The record that defines a rollback. It may belong to the path's former name."""
+        """The promotion that the next one follows: `record`, or after a rename the record of the path's former name."""
         removed = (record for name, record in self.records.items() if name not in self.declared_paths)
         return self.record or next(iter(records_of(self.path, removed, self.declared_paths)), None)
 
@@ -136,7 +153,7 @@ class Search(Struct, frozen=True, dict=True):
         # A newer commit is not a rollback, and searching for its record would read all of them.
         if named_state := self.newest:
             is_older = self.stages.goes_back(named_state.settled.source_commit, previous.source_commit)
-            if is_older is False:
+            if is_older is False:  # None means that the commits' ancestry does not decide it
                 return None
         record = next(filter(request.selects, self.stages.records(self.path)), None)
         if record and self.goes_back(record.source_commit, self.states.named(record.state.desired_commit)):
@@ -144,26 +161,26 @@ class Search(Struct, frozen=True, dict=True):
         return None
 
     def withdraws(self, restored: PromotionRecord) -> bool:
-        """Return whether restoring a record leaves the target as it was before promotions that it never applied."""
+        """Return whether a rollback only withdraws undeployed promotions, because the target still runs `restored`."""
         if restored is self.previous or self.stages is None:
             return restored.withdraws
         name = self.path.to_environment
         target = self.stages.log(name).states.snapshot
         environment = self.stages.workspace.worktree.environments[name]
         if any(run.record.operation == "reconcile" for run in target.runs.values()):
-            return False
+            return False  # An interrupted run may have deployed a part of the newer promotion.
         stored = target.environment_record
         applied_sequence = (stored.applied_promotion_sequence if stored else None) or 0
         records = self.stages.history(self.path)
         running = next((record for record in records if record.sequence <= applied_sequence), None)
         if running is None or running == self.previous:
-            return False
+            return False  # The target has deployed no promotion, or already the newest one.
         if running.pauses or not is_applied(running, target, environment):
-            return False
+            return False  # The target runs a rollback or a hotfix.
         return Version.of(running) == Version.of(restored)
 
     def find(self) -> SettledState | None:
-        """Return the newest allowed state that qualifies or is already promoted. A later `fail` revokes nothing."""
+        """Return the newest allowed state that qualifies, or that is already promoted, even if it has failed since."""
         return next((state for state in self._candidates() if self.is_promoted(state) or not self.missing(state)), None)
 
     def is_promoted(self, state: SettledState) -> bool:
@@ -171,13 +188,14 @@ class Search(Struct, frozen=True, dict=True):
         return _is_recorded(self.record, self.path, state)
 
     def missing(self, state: SettledState) -> tuple[str, ...]:
-        """Return the reasons why a state does not qualify."""
+        """Return the reasons not to promote a state: it goes back, is rejected, lacks evidence or was undone."""
         commit = state.settled.source_commit
         source = self.path.from_environment
         is_automatic = not self.request.names_state
         # A source that deploys an older commit again must not roll the target back.
         if is_automatic and self.previous and self.goes_back(commit, state=None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
+        # Failed attestations are rejections, so `missing_evidence` must not list them a second time.
         failed = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
         requirements = replace(self.requirements, ignored=failed)
         reasons = [describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))]
@@ -199,6 +217,8 @@ class Search(Struct, frozen=True, dict=True):
         values = available_values(self.path, state)
         version = Version(commit, None if values is None else serialized_values(values))
         found = self.stages.rejections(self.path, version, state) if self.stages else ()
+        # `found` judges by source commit. A `fail` that is stored with the state's own receipts counts too, even if it
+        # was recorded for another commit, or another deployment of this commit has passed since.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)
@@ -210,7 +230,7 @@ class Search(Struct, frozen=True, dict=True):
         return (*(FailedAttestation(source, each.scope, each.name, commit, each.at) for each in own), *found)
 
     def blocking(self, rejections: Iterable[Rejection]) -> tuple[Rejection, ...]:
-        """Return the rejections that the request does not override."""
+        """Return the rejections that neither --allow-rejected nor --ignore-attestation overrides."""
         if self.request.allows_rejected:
             return ()
         ignored = {(entry.scope, entry.name) for entry in self.request.ignored}
@@ -221,7 +241,10 @@ class Search(Struct, frozen=True, dict=True):
         return tuple(each for each in rejections if not is_ignored(each))
 
     def goes_back(self, commit: str, state: SettledState | None) -> bool:
-        """Return whether a version is older than the target's, by ancestry or else by the order of states."""
+        """Return whether a commit is older than that of the `previous` promotion.
+
+        Git ancestry decides if it can. Otherwise, the commit's `state` must have settled before the promoted one.
+        """
         if self.previous is None:
             return False
         is_older = self.stages.goes_back(commit, self.previous.source_commit) if self.stages else None
@@ -231,7 +254,7 @@ class Search(Struct, frozen=True, dict=True):
         return promoted is not None and _settled_before(state, promoted)
 
     def source_rollback(self, state: SettledState) -> str:
-        """Return a sentence if the source has undone a state, by going back or by reverting one of its changes."""
+        """Return a message if the source has gone back from a state or reverted part of it, or an empty string."""
         if self.stages is None:
             return ""
         earlier: list[SettledState] = []
@@ -242,6 +265,7 @@ class Search(Struct, frozen=True, dict=True):
         return f"Environment {self.path.from_environment} has undone commit {state.settled.source_commit[:12]}."
 
     def _candidates(self) -> Iterator[SettledState]:
+        """Yield the states that the request allows, newest first."""
         request = self.request
         record = self.record
         if request.state_revision is not None:
@@ -250,6 +274,7 @@ class Search(Struct, frozen=True, dict=True):
             yield from (state for state in self.states if state.settled.source_commit.startswith(request.revision))
         else:
             for state in self._recent():
+                # Once the source has left the promoted state, the result is a refusal instead of "unchanged".
                 was_promoted = record is not None and record.state.desired_commit == state.desired_commit
                 if not was_promoted or state is self.states.current:
                     yield state
@@ -284,14 +309,17 @@ def decide(search: Search) -> Promotion | None:
 
 
 def _repeats_record(search: Search, state: SettledState | None) -> bool:
+    """Return whether the path's record already has the chosen version."""
     restored = search.restored
     if restored is None:
         return state is not None and search.is_promoted(state)
+    # If the path selects more values than the record has, a new record adds them from the state.
     can_add_values = state is not None and bool(search.path.values.keys() - restored.values.keys())
     return restored is search.record and not can_add_values
 
 
 def _overrides_later_rejection(search: Search) -> bool:
+    """Overriding a rejection that arrived after the promotion takes a new record of the same version."""
     previous = search.previous
     return bool(search.request.allows_rejected and previous and search.later_rejections(previous))
 
@@ -311,6 +339,7 @@ def _next_sequence(search: Search) -> int:
 
 
 def _promote_state(search: Search, state: SettledState | None, sequence: int) -> Promotion:
+    """Decide a promotion that restores no record. `state` is None if none qualifies."""
     is_rollback = False
     if search.request.names_state and (named_state := state or search.newest):
         is_rollback = search.goes_back(named_state.settled.source_commit, named_state)
@@ -321,11 +350,13 @@ def _promote_state(search: Search, state: SettledState | None, sequence: int) ->
     previous = search.previous
     is_path_renamed = previous is not search.record
     if previous and is_path_renamed and previous.state.desired_commit == state.desired_commit:
+        # Only the path's name changes, so a rollback or withdrawal remains one.
         return Promotion(state, sequence, previous.rollback, overridden=overridden, withdraws=previous.withdraws)
     return Promotion(state, sequence, is_rollback, overridden=overridden)
 
 
 def _check_confirmed(search: Search, *, is_rollback: bool) -> None:
+    """Require a named version and a reason, so that an automatic promotion neither starts nor undoes a rollback."""
     previous = search.previous
     if search.request.names_state and search.request.reason:
         return
@@ -334,7 +365,7 @@ def _check_confirmed(search: Search, *, is_rollback: bool) -> None:
 
 
 def _settled_before(state: SettledState, other: SettledState) -> bool:
-    return state.position > other.position
+    return state.position > other.position  # positions count back from the newest commit
 
 
 def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
@@ -408,6 +439,7 @@ def _override_fix(search: Search, commit: str) -> str:
 
 
 def _no_evidence(search: Search) -> NylError:
+    """Explain why the newest allowed state does not qualify, or that there is none."""
     request = search.request
     source = search.path.from_environment
     newest = search.newest
@@ -438,7 +470,7 @@ def _no_evidence(search: Search) -> NylError:
 
 
 def _refusal(search: Search, state: SettledState, choose_another: str) -> tuple[Code, str]:
-    """Return the code and fix for a state that does not qualify."""
+    """Return the code and fix for a state that does not qualify. The first matching cause decides."""
     source = search.path.from_environment
     commit = state.settled.source_commit
     is_automatic = not search.request.names_state
@@ -453,14 +485,15 @@ def _refusal(search: Search, state: SettledState, choose_another: str) -> tuple[
         return _code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
     if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
-    elif state.ended_at is not None:
+    elif state.ended_at is not None:  # The source has changed or drifted since it settled.
         waive = ", or add `--evidence published --reason TEXT` to waive pending attestations and the soak time"
+        # The workflow `nyl-promote` has no input that waives evidence.
         fix = choose_another if is_automatic else Sentence(choose_another, Phrase(waive, in_workflow=""))
     elif missing_evidence(state, Requirements(search.requirements.level, soak_time=None), search.now):
         fix = Sentence(retest_fix(source, state, rejections=()), ", or ", choose_another)
     elif is_automatic and search.source_rollback(state):
         fix = Sentence(f"wait for a newer version in {source}, or run ", promote_by_name)
-    elif state.soaked_until(search.now) < search.now:
+    elif state.soaked_until(search.now) < search.now:  # A live or unimported run has stopped the soak time.
         fix = Sentence("check the unfinished run with ", command("status", source), ", or ", choose_another)
     else:
         fix = Sentence("wait until the soak time ends, or ", choose_another)

@@ -1,4 +1,15 @@
-"""Read the attestation results and promotions in an environment's history, newest first."""
+"""Read the attestation results and promotions in an environment's history, newest first.
+
+Suppose that `qa` failed for commit B in dev, which has since deployed C. Before C is promoted, `stages.py` must find
+that failure, although the current state no longer has it. `EvidenceLog.results` therefore walks the commits
+(`Revision`) of the ref that has the observed results, and `promotions` walks the ref that has the desired units.
+
+To keep that walk short, each promotion stores a `FailureSummary`: the failures that are not fixed yet, and the state
+commit up to which it has read. A later walk can stop at that commit.
+
+An attestation is identified by its `name` and its `scope`, which is a unit's name or `ENVIRONMENT_SCOPE`. A result's
+`position` is the distance of its commit from the ref's tip, so an older result has a higher one.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -16,12 +27,16 @@ from nyl.state.model.snapshot import environment_names
 from nyl.state.storage import codec
 
 _CHECKPOINT_POSITION = -1
+"""A result that is still on a run ref is newer than any commit."""
 _SUMMARIZED_POSITION = 2**40
-"""A summary keeps only the order of its results. They count as older than any deployment, which hides no failure."""
+"""A summary keeps only the order of its results, so they count as older than any deployment.
+
+That hides no failure, because a version can inherit the failures that precede its deployment.
+"""
 
 
 class PastPromotion(NamedTuple):
-    """A record, and whether it was replaced before a reconcile used it."""
+    """A promotion's record. `is_unused` means that the next promotion replaced it before any reconcile."""
 
     record: PromotionRecord
     is_unused: bool
@@ -33,17 +48,20 @@ class EvidenceLog:
 
     states: SettledStates
     _source_commits: dict[str, str | None] = field(default_factory=dict)
+    """Caches `_tested_commit`, by state commit."""
     _result_revisions: dict[int, Revision] = field(default_factory=dict)
+    """By position, the commits in which `results` has found a stored result. They have the tested receipts too."""
 
     def results(self, scope: str, name: str, summary: FailureSummary | None = None) -> Iterator[CommitResult]:
-        """Yield the results for a name, including those of runs that did not settle or are not yet imported."""
+        """Yield an attestation's failures that are still on run refs, and then its `recorded_results`."""
         yield from self._checkpoint_failures(scope, name)
         yield from self.recorded_results(scope, name, summary)
 
     def recorded_results(self, scope: str, name: str, summary: FailureSummary | None) -> Iterator[CommitResult]:
-        """Yield the results on the observed ref. From its commit back, a summary replaces the history.
+        """Yield an attestation's results from the state's commits, including those of runs that did not settle.
 
-        A rewritten history no longer has that commit, and is read to its end.
+        At the commit that `summary` was made from, its results replace the rest of the history. A rewritten history no
+        longer has that commit, and is read to its end.
         """
         summarized = summarized_attestation(summary, scope, name) if summary else None
         summary_origin = (summary.observed_commit, summary.directory) if summary else None
@@ -57,7 +75,11 @@ class EvidenceLog:
                 yield result
 
     def inputs_differ(self, state: SettledState | None, scope: str, first: CommitResult, second: CommitResult) -> bool:
-        """Return whether a unit that the test covers in `state` had different execution keys for two results."""
+        """Return whether a unit that the test covers in `state` had different execution keys for two results.
+
+        Both must have been yielded by this log. The answer is False if either one's receipts are unknown, because it
+        came from a summary, a checkpoint or a commit message.
+        """
         one = self._result_revisions.get(first.position)
         other = self._result_revisions.get(second.position)
         if state is None or one is None or other is None:
@@ -66,7 +88,10 @@ class EvidenceLog:
         return any(self._execution_key(one, unit) != self._execution_key(other, unit) for unit in units)
 
     def promotions(self) -> Iterator[PastPromotion]:
-        """Yield every record of every path. History is read only when a replaced record is needed."""
+        """Yield all promotions into the environment, which are numbered by one `sequence`.
+
+        The state has the newest record of each PromotionPath. History is read only when a replaced one is needed.
+        """
         current = {record.sequence: record for record in self.states.snapshot.promotions.values()}
         history = self._committed_promotions()
         found: dict[int, PastPromotion] = {}
@@ -80,7 +105,10 @@ class EvidenceLog:
                 yield found[sequence]
 
     def _committed_promotions(self) -> Iterator[PastPromotion]:
+        """Yield the record that each commit of `nyl promote` added."""
+        # The environment may have been renamed, and may share its ref with others.
         own_names = environment_names(self.states.snapshot.record)
+        # The paths that are promoted again between the visited commit and the reconcile that follows it.
         promoted_again = set[str]()
         for revision in self.states.desired:
             if revision.trailers.get(ENVIRONMENT) not in own_names:
@@ -94,6 +122,7 @@ class EvidenceLog:
                 promoted_again.add(added.path)
 
     def _added_result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
+        """Return the result that a state commit added, if any. `nyl attest` may record a `fail` only in its message."""
         if failure := self.states.announced_failure(revision):
             is_wanted = failure.scope == scope and failure.name == name
             return CommitResult(failure.commit, failure.attestation, revision.position) if is_wanted else None
@@ -105,6 +134,7 @@ class EvidenceLog:
         return CommitResult(commit, stored, revision.position) if commit else None
 
     def _checkpoint_failures(self, scope: str, name: str) -> Iterator[CommitResult]:
+        """Yield the failures, but not the passes, of live and dead runs that have no transition commit yet."""
         runs = self.states.snapshot.runs
         run_tips = {run: ref.commit for run, ref in runs.items()}
         committed_runs = recorded_runs(self.states.snapshot.lease, run_tips)
@@ -125,7 +155,7 @@ class EvidenceLog:
         return document.results.get(name) if document else None
 
     def _tested_commit(self, revision: Revision) -> str | None:
-        """Return the source commit that a reconcile ran, or that was deployed during another operation."""
+        """Return the source commit that a reconcile ran, or that was deployed during another command."""
         if revision.trailers.get(OPERATION) == "reconcile":
             return revision.trailers.get(SOURCE_COMMIT)
         if revision.commit not in self._source_commits:
@@ -133,6 +163,7 @@ class EvidenceLog:
         return self._source_commits[revision.commit]
 
     def _deployed_commit(self, revision: Revision) -> str | None:
+        """Return the source commit in the desired state that the command started from."""
         started_from = revision.trailers.get(READ_DESIRED)
         desired = next((each for each in self.states.desired if each.commit == started_from), None)
         if desired is None:
@@ -142,6 +173,6 @@ class EvidenceLog:
 
 
 def summarized_attestation(summary: FailureSummary, scope: str, name: str) -> SummarizedAttestation | None:
-    """Return a summary's entry for a name. It has one for each name that the promoted version declared."""
+    """Return a summary's entry for an attestation. It has one for each that the promoted version declared."""
     stored_scope = scope_label(scope)
     return next((each for each in summary.attestations if (each.scope, each.name) == (stored_scope, name)), None)

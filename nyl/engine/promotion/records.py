@@ -1,4 +1,13 @@
-"""Build the record of a promotion, and the warnings that come with it."""
+"""Build the record that a promotion stores in its target environment, and the warnings that come with it.
+
+`decision.py` provides the inputs. A `Search` has the request, the PromotionPath (`path`) and the versions of the path's
+source environment. A `Promotion` has the chosen version (`state`), or for a rollback the earlier record to repeat
+(`restored`). `nyl promote` then calls `promotion_record`, `with_summaries` and `promotion_warnings`.
+
+A failed attestation or a rollback *rejects* a version, in any environment ("stage") that it passes through. A person
+can *override* that with --allow-rejected or --ignore-attestation. Plans and reconciles call `rejected_promotions` to
+find the rejections that have arrived since the promotion.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -48,8 +57,11 @@ def promotion_record(
         **({"url": requester.url} if requester.url else {}),
     }
     if restored is not None:
+        # Only the values that the path has gained since the restored promotion come from the source, and only if its
+        # history still has that version.
         new_selectors = {name: selector for name, selector in path.values.items() if name not in restored.values}
         new_values = select_values(replace(path, values=new_selectors), state, units) if state else {}
+        # The restored record may itself be a rollback that repeats another.
         original_sequence = restored.restores or restored.sequence
         record = replace(
             restored,
@@ -74,18 +86,24 @@ def promotion_record(
             rollback=promotion.rollback,
             requested=requested,
         )
+    # A rollback "withdraws" if it only takes back promotions that no reconcile has deployed.
     return _with_overrides(replace(record, withdraws=promotion.withdraws), search, promotion)
 
 
 def with_summaries(record: PromotionRecord, search: Search, state: SettledState | None) -> PromotionRecord:
-    """Add the summaries at which later commands stop reading history. `state` is the one that is promoted."""
+    """Add summaries of the target's rolled-back versions, and of the unfixed failures in the earlier stages.
+
+    Later commands then read only the state commits since this promotion. `state` is the promoted version.
+    """
     stages = search.stages
     assert stages is not None
     record = replace(record, rollback_summary=stages.rollback_summary(search.path, record))
+    # Summarizing the failures of an older commit can take the whole history, so a rollback keeps only the summaries
+    # that it has copied from a restored record.
     if record.rollback or state is None:
         return record
     summaries = stages.failure_summaries(search.path, state)
-    if summaries:
+    if summaries:  # there are none if no stage declares attestations
         summaries += _summaries_of_previous(search, stages)
     return replace(record, failure_summaries=summaries)
 
@@ -102,7 +120,7 @@ def _summaries_of_previous(search: Search, stages: Stages) -> tuple[FailureSumma
 
 
 def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRecord) -> Iterator[Diagnostic]:
-    """Yield a warning for each override, and for a state that is drifted or that the source has undone."""
+    """Warn if the version is undone or drifted in the source, and about overrides that are used or match nothing."""
     path = search.path
     request = search.request
     source = search.path.from_environment
@@ -111,6 +129,7 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
     def warning(code: Code, message: str, fix: str) -> Diagnostic:
         return Diagnostic(code, message, fix, Severity.WARNING, path.to_environment)
 
+    # Only --revision and --state-revision can select a version that the source has undone.
     may_be_undone = request.names_state and not record.rollback
     if state and may_be_undone and (undone_message := search.source_rollback(state)):
         fix = Sentence("check ", command("history", source), " before you deploy this commit")
@@ -175,13 +194,14 @@ def _with_overrides(record: PromotionRecord, search: Search, promotion: Promotio
     for each in promotion.overridden:
         if isinstance(each, FailedAttestation):
             scope, name = each.scope, each.name
+            # An entry specifies its environment only if that is an earlier stage than the source.
             stage = None if each.environment == search.path.from_environment else each.environment
             failure = AttestationEvidence(scope, name, AttestationResult.FAIL, each.at, environment=stage)
             evidence[stage, scope, name] = failure
             ignored[scope, name] = IgnoredAttestation(scope, name, reasons.get((scope, name), request.reason))
         elif isinstance(each, RolledBack):
             overridden.append(OverriddenRejection(each.environment, request.reason, each.sequence))
-        else:
+        else:  # a stage whose state could not be read
             overridden.append(OverriddenRejection(each.environment, request.reason, sequence=None))
     return replace(
         record,

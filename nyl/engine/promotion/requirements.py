@@ -1,4 +1,11 @@
-"""Compare a settled state's attestations and soak time with the requirements of a PromotionPath."""
+"""Compare a version's attestations and soak time (its "evidence") with the requirements of a PromotionPath.
+
+If the path requires a pass for `qa`, `missing_evidence` reports that it is pending, and `retest_fix` advises the
+`nyl attest` command. `describe_rejection` words the other obstacles, such as a rollback.
+
+`state` is the version. An attestation's `scope` is its unit's name, or `ENVIRONMENT_SCOPE`, which is empty. Records and
+messages use `scope_label`, which writes the latter as `environment`.
+"""
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
@@ -26,6 +33,7 @@ class Requirements(Struct, frozen=True):
     """A path's requirements, after command-line overrides."""
 
     level: EvidenceLevel
+    """ATTESTED requires a pass for every declared attestation, and PUBLISHED only that none has failed."""
     soak_time: timedelta | None = None
     ignored: tuple[IgnoredAttestation, ...] = ()
 
@@ -42,7 +50,7 @@ def missing_evidence(
             missing.append("no attestations are declared")
         for scope, name in _declared(state):
             if recorded := state.results.get(scope, {}).get(name):
-                soak_start = max(soak_start, recorded.at)
+                soak_start = max(soak_start, recorded.at)  # the soak time follows the last required result
             else:
                 (report,) = document_reports([name], state.unit_attestations.get(scope))
                 missing.append(f"attestation {scope_label(scope)}/{name} {pending_clause(report)}")
@@ -52,7 +60,7 @@ def missing_evidence(
 
 
 def failures(state: SettledState) -> set[tuple[str, str]]:
-    """Return the scope and name of each failed attestation that the state declares."""
+    """Return the scope label and name of each failed attestation that the state declares."""
     failed = set[tuple[str, str]]()
     for scope, name in _declared(state):
         recorded = state.results.get(scope, {}).get(name)
@@ -71,7 +79,7 @@ def recorded_evidence(state: SettledState) -> tuple[AttestationEvidence, ...]:
 
 
 def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
-    """Return a clause that explains why a commit cannot be promoted from `source`."""
+    """Describe the failed attestation, rollback or unreadable environment that stops a promotion from `source`."""
     if isinstance(rejection, FailedAttestation):
         where = "" if rejection.environment == source else f" in {rejection.environment}"
         when = "" if rejection.commit == commit else f" at commit {rejection.commit[:12]} and has not passed since"
@@ -83,7 +91,7 @@ def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
 
 
 def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]) -> str:
-    """Return how to record a pass for each attestation in `rejections`, or else for each one that has no pass."""
+    """Return how to record a pass for the failed attestations in `rejections`, or if none, for all that lack a pass."""
     failed = {(each.scope, each.name) for each in rejections if isinstance(each, FailedAttestation)}
     passed = {(each.scope, each.name) for each in recorded_evidence(state) if each.result is AttestationResult.PASS}
     result = f"--result pass --expect-revision {state.settled.source_commit[:12]}"
@@ -98,8 +106,10 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
             commands.append(f"`nyl attest -e {source} --name {name} {result}`")
         elif (unit := state.desired(scope)) and name in declared_names(unit.spec, external=True):
             commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {result}`")
-        else:
+        else:  # The unit's driver reports the result.
             may_have_verify_step = unit is None or may_verify(unit.unit.kind, unit.spec)
+            # Suppose that B fails, a rollback to A passes, and C reverts B. C keeps the pass of A, and `nyl verify`
+            # does not record a pass again. Only a new execution does.
             verifiable = may_have_verify_step and attestation not in passed
             commands.append(driver_retest_commands(source, scope, verifiable=verifiable))
             if unit is not None and unit.unit.kind == SCRIPT_KIND:
@@ -115,6 +125,7 @@ def _declared(state: SettledState) -> list[tuple[str, str]]:
 def _missing_soak_time(
     state: SettledState, start: Instant, required: timedelta, now: Instant, drifts: Sequence[Drift]
 ) -> Iterator[str]:
+    """Yield a clause unless one period without drift was long enough. Drift restarts the soak time."""
     until = state.soaked_until(now)
     subject = f"soak time of {format_duration(required)}"
     periods = list(soak_periods(start, drifts))

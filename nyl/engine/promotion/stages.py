@@ -1,9 +1,16 @@
-"""Collect what a promotion's target and all earlier stages have recorded about a version.
+"""Find the reasons not to promote a version, in every environment that it has passed through.
 
-A promotion stores a summary of the open failures and rolled-back versions, and later searches stop reading there. A
-stage's whole history is read if no summary applies: in a path's first promotion, for a newly declared attestation,
-after the history was rewritten, and in a rollback to a version that is older than every summary. It is also read while
-a version inherits another commit's failure, because a summary omits the older passes that may have cleared it.
+Suppose that PromotionPaths ("paths") lead through the "stages" dev, staging and prod. Before commit B is promoted to
+prod, `Stages.rejections` checks prod, then staging, then dev. B is *rejected* if one of them was rolled back from it,
+or if an attestation of staging or dev has failed for it. B also *inherits* the failure of an earlier commit until that
+attestation passes again. `is_undone` separately checks whether the source has reverted B.
+
+Each promotion's record stores a *summary* of the unfixed failures (`failure_summaries`) and rolled-back versions
+(`rollback_summary`), and later searches stop reading history there. A stage's whole history is read if no summary
+applies: in a path's first promotion, for a newly declared attestation, after the history was rewritten, and in a
+rollback to a version that is older than every summary.
+
+A `state` is a version on which a stage has settled. A `scope` is an attestation's unit, or the environment.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -53,9 +60,10 @@ from nyl.state.model.promotions import (
 from nyl.state.model.snapshot import StateSnapshot
 
 _SEARCHED_RECORDS = 5
-"""The number of records to search for a summary. That of a hotfix does not apply to the next regular version."""
+"""How many records to search for a summary. The newest may be for a hotfix, which later versions need not contain."""
 
 _Inputs = dict[object, object]
+"""Contents by key: `("file", unit, source, path)`, `("spec", unit, *fields)` or `("value", path, name)`."""
 
 
 @dataclass
@@ -66,7 +74,7 @@ class _Check:
     record: PromotionRecord | None
     """The version's record in the target, if it has been promoted."""
     visited: dict[str, tuple[str, list[tuple[str, str]]]] = field(default_factory=dict)
-    """For each stage, the commit that was checked, and the scopes and names of its attestations."""
+    """The search fills in each stage that has attestations, as in `{"dev": (COMMIT, [("web", "smoke")])}`."""
 
 
 @dataclass
@@ -98,14 +106,15 @@ class Stages:
         return goes_back(commit, promoted, self.contains, lambda: remote.tips(remote.default_pattern).values())
 
     def history(self, path: PromotionPath) -> Iterator[PromotionRecord]:
-        """Yield a path's records, newest first."""
+        """Yield the records of a path's promotions, newest first."""
         return (promotion.record for promotion in self._past_promotions(path))
 
     def records(self, path: PromotionPath) -> Iterator[PromotionRecord]:
-        """Yield a path's records in the order in which a rollback prefers them.
+        """Yield `history` in the order in which a rollback searches it for a commit.
 
-        A record that the target never deployed comes after any deployed one that may have the same commit. That is
-        the next older one, unless the record returned to an earlier commit.
+        Of two records with the same commit, one that the target deployed must come first. A record that was replaced
+        before any reconcile therefore follows the next older deployed one: v3, v1, then the unused v2. If it was a
+        rollback or overrode one, it may repeat the commit of any older record, so it comes last.
         """
         postponed: list[PromotionRecord] = []
         last: list[PromotionRecord] = []
@@ -133,6 +142,7 @@ class Stages:
     def rollback_summary(self, path: PromotionPath, *added: PromotionRecord) -> RollbackSummary:
         """Return the versions that a path's target has rolled back from, after the `added` record if there is one."""
         stored = self.log(path.to_environment).states.snapshot.promotions
+        # The path may have been renamed, so it continues the records of removed paths from the same source.
         removed_paths = sorted(stored.keys() - self.workspace.worktree.promotion_paths.keys())
         records = chain(added, self.history(path))
         return summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
@@ -140,6 +150,7 @@ class Stages:
     def failure_summaries(self, path: PromotionPath, state: SettledState) -> tuple[FailureSummary, ...]:
         """Summarize each stage that a state of the path's source came through, and that declares attestations."""
         check = _Check(path, record=None)
+        # The search runs only to fill `check.visited`. Its rejections are not needed.
         tuple(self._stage_rejections(check, path.from_environment, state.settled.source_commit, state))
         summaries = []
         for environment in check.visited:
@@ -163,7 +174,7 @@ class Stages:
         return FailureSummary(environment, tip.commit, commit, tuple(attestations), directory=tip.paths.path)
 
     def _summary(self, check: _Check, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
-        """Return a recent summary of an attestation that applies to a commit."""
+        """Return a stored summary that has the attestation, and was made for `commit` or one of its ancestors."""
         records = chain([check.record] if check.record else [], islice(self.history(check.path), _SEARCHED_RECORDS))
         for record in records:
             for summary in record.failure_summaries:
@@ -187,6 +198,7 @@ class Stages:
     def _failure(
         self, check: _Check, environment: str, commit: str, state: SettledState | None, scope: str, name: str
     ) -> CommitResult | None:
+        """Return the `fail` of one attestation that a commit has received or inherits, if any."""
         log = self.log(environment)
         own_result = state.results.get(scope, {}).get(name) if state else None
         deployment_position = state.observed_position if state else None
@@ -199,17 +211,23 @@ class Stages:
         failure = failure_among(log.results(scope, name, summary))
         if failure is None or summary is None:
             return failure
+        # A summary omits older passes, which may have cleared the failure, so the whole history must confirm it. The
+        # exception is a state that is about to be promoted and has this failure itself: no pass could make it qualify.
         is_state_to_promote = check.record is None and environment == check.path.from_environment
         if is_state_to_promote and _is_same_failure(own_result, failure):
             return failure
         return failure_among(log.results(scope, name))
 
     def is_undone(self, environment: str, state: SettledState, earlier: Sequence[SettledState]) -> bool:
-        """Return whether an environment has gone back from a state, or reverted one of its changes since `earlier`."""
+        """Return whether an environment has since returned to an older commit, or reverted one of a state's changes.
+
+        The state's changes are its differences from the `earlier` states, which are ordered newest first.
+        """
         snapshot = self.log(environment).states.snapshot
         record = snapshot.environment_record
         if record is None:
             return False
+        # Compare the deployed commit, and that of each promotion into the environment, with the present ones.
         commits = [(state.settled.source_commit, record.source_commit)]
         for path, promotion in state.promotions.items():
             commits.append((promotion.source_commit, snapshot.promotions[path].source_commit))
@@ -223,6 +241,7 @@ class Stages:
     def _reverts_inputs(
         self, snapshot: StateSnapshot, record: EnvironmentRecord, state: SettledState, earlier: Sequence[SettledState]
     ) -> bool:
+        """Return whether the present `snapshot` reverts a change that `state` made to a file, field or value."""
 
         def desired_now(unit: str) -> DesiredUnit | None:
             return snapshot.desired.get(unit) if unit in record.ownership else None
@@ -237,6 +256,7 @@ class Stages:
                 own_changes = changes(_state_inputs(older, changed_units), inputs_then)
                 if reverts(own_changes, later_changes):
                     return True
+        # A file that has other changes too equals none of its earlier versions, so compare its lines.
         files = _changed_files(later_changes)
         commit = state.settled.source_commit
         older_commits = [older.settled.source_commit for older in earlier if older.settled.source_commit != commit]
@@ -244,6 +264,7 @@ class Stages:
         return self._reverts_lines(nearest_and_oldest, commit, record.source_commit, files)
 
     def _reverts_lines(self, bases: set[str], commit: str, newer: str, files: Sequence[str]) -> bool:
+        """Return whether `newer` reverts lines that changed between one of the `bases` and `commit`."""
         repository = self.workspace.repository
         remote = SourceRemote(self.workspace).refs
         if not (files and bases and all(fetch_commit(repository, remote, each) for each in (commit, newer))):
@@ -265,6 +286,7 @@ class Stages:
     def _stage_rejections(
         self, check: _Check, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
     ) -> Iterator[Rejection]:
+        """Yield a stage's rejections of a commit, and recursively those of the stages that it came through."""
         yield from self._failures(check, stage, commit, state)
         for path in self.workspace.worktree.paths_to(stage):
             for version, record in self._received_versions(path, commit, state):
@@ -278,11 +300,13 @@ class Stages:
     def _received_versions(
         self, path: PromotionPath, commit: str, state: SettledState | None
     ) -> Iterator[tuple[Version, PromotionRecord | None]]:
+        """Yield the versions to check in a path's source if its target runs `commit`, each with its promotion."""
         project = self.workspace.worktree
         records = records_of(path, state.promotions.values() if state else (), project.promotion_paths)
         record = records[0] if records else None
         if record:
             yield Version.of(record), record
+        # A commit without a known promotion, such as a hotfix, is checked in the stage that normally delivers it.
         delivers_commits = project.environments[path.to_environment].source.promotion_path == path.name
         was_promoted = record is not None and record.source_commit == commit
         if delivers_commits and not was_promoted:
@@ -291,6 +315,7 @@ class Stages:
     def _earlier_stage_rejections(
         self, check: _Check, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
     ) -> list[Rejection]:
+        """Return `_stage_rejections`, except those that a person overrode in `record`, the promotion from the stage."""
         if stage not in self.workspace.worktree.environments:
             return []
         try:
@@ -342,6 +367,7 @@ def _inputs(units: Mapping[str, DesiredUnit | None], promotions: Mapping[str, Pr
 
 
 def _changed_files(input_changes: frozenset[Change]) -> list[str]:
+    """Return the paths of the files among changed `_Inputs`."""
     return sorted({key[-1] for key, _old, _new in input_changes if isinstance(key, tuple) and key[0] == "file"})
 
 

@@ -1,4 +1,17 @@
-"""Read an environment's settled states from its history, or explain from its state why it is not settled."""
+"""Read an environment's versions from the history of nyl's state, or explain why the environment is not settled.
+
+nyl's state has two refs. The desired ref has the units' specs and the environment's record, and the observed ref has
+the receipts and attestations. A `Revision` is a commit of either. Its trailers name the command and run that wrote it.
+
+In an environment that has attestations or is promoted from, a complete reconcile writes the field `settled` to that
+record. Each commit that adds or changes the field starts a version, which the code calls a "settled state" or "state":
+
+    desired     d1: settled on commit A                       d2: settled on commit B
+    observed    o1: receipts of A        o2: `qa` passes      o3: receipts of B
+
+`SettledStates` lists d2 and d1. The `SettledState` of d1 lasts through o1 and o2, so it has the pass. It *ends* at o3,
+where a receipt changes. An attestation's "scope" is its unit's name, or `ENVIRONMENT_SCOPE`.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -52,7 +65,10 @@ class Drift(NamedTuple):
 
 
 class AnnouncedFailure(NamedTuple):
-    """A `fail` that is recorded only in a commit message, because it could not be stored with the tested receipts."""
+    """A `fail` from `nyl attest` that is recorded only in a commit message. `commit` is the tested source commit.
+
+    This happens if that commit was not the deployed one, for example, or if another run had the lease.
+    """
 
     scope: str
     name: str
@@ -90,7 +106,7 @@ class SettledStates:
         return self._state(revision) if revision else None
 
     def promotions_at(self, revision: Revision) -> dict[str, PromotionRecord]:
-        """Return the records in a desired commit, by path."""
+        """Return the promotions into the environment that a desired commit records, by the PromotionPath's name."""
         records = {
             path: self.reader.read(codec.PROMOTION_RECORD, revision, revision.paths.promotion(path))
             for path in self.snapshot.promotions
@@ -98,7 +114,7 @@ class SettledStates:
         return {path: record for path, record in records.items() if record}
 
     def announced_failure(self, revision: Revision) -> AnnouncedFailure | None:
-        """Return the `fail` in the message of an observed commit, if it has one for this state."""
+        """Return the `fail` in the message of an observed commit, if it has one for this environment."""
         if revision.trailers.get(OPERATION) != "attest" or SOURCE_COMMIT not in revision.trailers:
             return None
         if revision.commit not in self._announced:
@@ -110,7 +126,7 @@ class SettledStates:
         entry = summary.get("attestation", {})
         # Other environments, and other projects with the same environment name, may share the ref.
         has_own_name = revision.trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
-        is_announcement = has_own_name and "at" in entry
+        is_announcement = has_own_name and "at" in entry  # a result that is stored in a file has its time there
         if not is_announcement or entry.get("directory", "") != revision.paths.path:
             return None
         reason = summary.get("requested", {}).get("reason", "")
@@ -125,7 +141,9 @@ class SettledStates:
         return self._states[revision.commit]
 
     def _read_state(self, revision: Revision) -> "SettledState | None":
+        """Return the state that a desired commit starts, if any."""
         record = self._record_if_settled(revision)
+        # An older nyl version may have changed the source commit without clearing `settled`.
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
             return None
         previous = self._record_if_settled(self.desired.parent(revision))
@@ -136,6 +154,7 @@ class SettledStates:
         return SettledState(record.settled, record, self, revision, observed) if observed else None
 
     def _record_if_settled(self, revision: Revision | None) -> EnvironmentRecord | None:
+        """Return the environment's record, or None without parsing it if its text lacks the word `settled`."""
         if revision is None:
             return None
         return self.reader.read(codec.ENVIRONMENT_RECORD, revision, revision.paths.environment, containing=b"settled")
@@ -174,12 +193,17 @@ def unsettled_reason(states: SettledStates) -> str:
     units = enumerated(f"{unit} ({problem})" for unit, problem in problems.items() if problem)
     if units:
         return f"These units of {snapshot.environment} are not current: {units}."
+    # Only an environment that has attestations or is the source of a PromotionPath records `settled`.
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 
 @dataclass(frozen=True, eq=False)
 class SettledState:
-    """A source commit that ran completely, with its receipts and attestations. Documents are read on demand."""
+    """A version: a source commit that ran completely, with its receipts and attestations.
+
+    Documents are read on demand. `declared` lists the attestations that should be tested, `results` has the stored
+    results, and `attestations` combines both for display.
+    """
 
     settled: Settled
     record: EnvironmentRecord
@@ -214,14 +238,14 @@ class SettledState:
 
     @cached_property
     def promotions(self) -> Mapping[str, PromotionRecord]:
-        """The environment's own records when it settled, by path."""
+        """The promotions that the environment had received when it settled, by the PromotionPath's name."""
         return self._states.promotions_at(self._desired)
 
     @property
     def ended_at(self) -> Instant | None:
         """When a receipt changed, a condition was added, or drift was found that has not been cleared.
 
-        If a killed run caused the change, the state ended at the start of that run.
+        It is never before the environment settled. If a dead run caused the change, it is the start of that run.
         """
         ends = [drift.found for drift in self.drifts if drift.cleared is None]
         _last_revision, *later_revisions = self._states.observed.since(self._lifetime[-1])
@@ -249,6 +273,10 @@ class SettledState:
         return tuple(drifts)
 
     def _first_with_same_receipts(self) -> Revision:
+        """Return the observed commit at `settled.since`, which stays the same as long as the receipts do.
+
+        Earlier states with the same receipts count towards the soak time, and so does their drift.
+        """
         first = self._observed
         since = self.settled.since.epoch_seconds
         while first.at.epoch_seconds > since and (parent := self._states.observed.parent(first)):
@@ -256,7 +284,10 @@ class SettledState:
         return first
 
     def soaked_until(self, now: Instant) -> Instant:
-        """Return the state's end or `now`, or the start of a live or unimported run if that is earlier."""
+        """Return the time up to which the state is known to have run unchanged: its end, or else `now`.
+
+        A live or unimported run may have changed a unit, so its start counts if that is earlier.
+        """
         lease = self._states.snapshot.lease
         runs = self._states.snapshot.runs
         recorded = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
@@ -291,7 +322,7 @@ class SettledState:
 
     @cached_property
     def unit_attestations(self) -> Mapping[str, Attestations]:
-        """The units' last attestation documents before the state's end."""
+        """Each unit's last attestation document before the state's end, unless it tested another receipt."""
         reader = self._states.reader
         by_role = reader.files(self._lifetime[-1], self.record.ownership)
         files = by_role[FileRole.ATTESTATIONS]
@@ -309,7 +340,7 @@ class SettledState:
 
     @cached_property
     def attestations(self) -> Mapping[str, tuple[AttestationReport, ...]]:
-        """The status of every declared or recorded name, by scope like `declared`."""
+        """The status of every declared or recorded name, by scope. It includes later announced failures."""
         announced = filter(None, map(self._states.announced_failure, self._states.observed.since(self._observed)))
         failures = [failure for failure in announced if failure.commit == self.settled.source_commit]
         reports = {}
@@ -318,12 +349,14 @@ class SettledState:
             for failure in (failure for failure in failures if failure.scope == scope):
                 if failure.name not in results or results[failure.name].at <= failure.attestation.at:
                     results[failure.name] = failure.attestation
+            # A unit's stored document adds why a result is pending. Other scopes get an empty one.
             stored = self.unit_attestations.get(scope, Attestations(Subject(), results={}))
             names = dict.fromkeys((*self.declared.get(scope, ()), *results))
             reports[scope] = document_reports(names, replace(stored, results=results))
         return reports
 
     def _drifted_since(self, revision: Revision) -> Instant | None:
+        """Return the time of the oldest drift that an observed commit has for any of the state's units."""
         read = self._states.reader.read
         kind = ObservationType.DRIFT.value
         found = (
@@ -344,7 +377,7 @@ class SettledState:
 
     @cached_property
     def _lifetime(self) -> list[Revision]:
-        """The observed commits before the state's end, oldest first."""
+        """The observed commits from the state's own to the last one before `_is_ended_by`, oldest first."""
         lifetime = [self._observed]
         for parent, revision in pairwise(self._states.observed.since(self._observed)):
             if self._is_ended_by(parent, revision):
@@ -353,6 +386,7 @@ class SettledState:
         return lifetime
 
     def _is_ended_by(self, parent: Revision, revision: Revision) -> bool:
+        """Return whether an observed commit changes a receipt of this state, or adds a condition to any unit."""
         reader = self._states.reader
 
         def changes_receipt(unit: str) -> bool:
@@ -375,7 +409,7 @@ def _declared(record: EnvironmentRecord | None, units: Mapping[str, DesiredUnit]
 
 
 def _waiting_units(states: SettledStates) -> dict[str, str]:
-    """Read the last reconcile's summary, because waiting units keep their old documents."""
+    """Return the results of waiting units from the last reconcile's message, because their documents do not change."""
     for revision in states.desired:
         trailers = revision.trailers
         if trailers.get(OPERATION) == "reconcile" and trailers.get(ENVIRONMENT) == states.snapshot.environment:

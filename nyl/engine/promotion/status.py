@@ -1,4 +1,9 @@
-"""Report the recorded and pending promotions of a target environment."""
+"""Report the promotions into an environment, for `nyl status`.
+
+For each PromotionPath, such as one from dev to prod, the status has the last promotion (its *record*), the versions of
+dev that are `ready` or still `waiting`, and the next `command`: a reconcile of prod, or another promotion. Promotions
+into an environment are numbered by their `sequence`.
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -23,7 +28,7 @@ def with_promotions(
     """Add the status of the paths that lead to each environment. This never changes the exit code."""
     paths = {section.environment: states.workspace.worktree.paths_to(section.environment) for section in sections}
     sources = [path.from_environment for incoming in paths.values() for path in incoming]
-    states.batch([*paths, *sources])
+    states.batch([*paths, *sources])  # fetch their states together
     return tuple(
         replace(section, promotions=tuple(_status(states, path, revision) for path in paths[section.environment]))
         for section in sections
@@ -31,7 +36,7 @@ def with_promotions(
 
 
 def _status(states: States, path: PromotionPath, revision: str | None) -> PromotionStatus:
-    """Return a path's status, or only its record at a past `revision`. Read errors become its `detail`."""
+    """Return a path's status, or only its record at `revision`, a past state commit. Errors become its `detail`."""
     status = PromotionStatus(path.name, path.from_environment)
     try:
         environment = declared_environment(states.workspace, path.to_environment)
@@ -41,6 +46,7 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
             status = replace(status, record=summarize_record(record, snapshot, environment))
         if revision:
             return status
+        # A promotion that was recorded after the rollback is reported as usual.
         is_paused = snapshot.pause is not None and snapshot.promotion_sequence <= snapshot.pause.promotion_sequence
         if record and not is_paused and not is_applied(record, snapshot, environment):
             status = _advise_reconcile(status, path, record, snapshot)
@@ -57,6 +63,7 @@ def _advise_reconcile(
 ) -> PromotionStatus:
     status = replace(status, command=Sentence(command("reconcile", path.to_environment, no_destroy=record.rollback)))
     deployed = snapshot.environment_record
+    # If a reconcile has already used the record, a hotfix has replaced its commit.
     if deployed and record.sequence <= (deployed.applied_promotion_sequence or 0):
         hotfix = f"A reconcile replaces commit {deployed.source_commit[:12]}, deployed without a promotion."
         return replace(status, warnings=(hotfix, "To keep that hotfix, merge and promote it first."))
@@ -64,6 +71,7 @@ def _advise_reconcile(
 
 
 def _search(states: States, path: PromotionPath, target: StateSnapshot) -> Search:
+    """Return the search for a version that `nyl promote` would perform without options."""
     workspace = states.workspace
     stages = Stages(workspace, partial(read_states, states))
     declared_paths = workspace.worktree.promotion_paths
@@ -73,6 +81,7 @@ def _search(states: States, path: PromotionPath, target: StateSnapshot) -> Searc
 
 
 def _warn_if_rejected(status: PromotionStatus, search: Search, record: PromotionRecord) -> PromotionStatus:
+    """Remove the advice to reconcile if a later failure or rollback would stop that reconcile."""
     for notice in rejection_notice(search, record, Severity.WARNING):
         advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
         status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
@@ -98,15 +107,17 @@ def summarize_record(record: PromotionRecord, target: StateSnapshot, environment
 
 
 def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -> PromotionStatus:
+    """Add the source's unpromoted versions. The newest can be `waiting` while an older one is `ready`."""
     if search.states.current is None:
         status = replace(status, detail=unsettled_reason(search.states))
     newest = search.newest
     if newest is None or search.is_promoted(newest):
         return status
-    if search.previous and search.previous.pauses:
+    # After a rollback, a newer commit may still contain the change that was rolled back, so never call it ready.
+    if search.previous and search.previous.pauses:  # the last promotion was the rollback
         waits_for = (*search.missing(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))
-    if is_paused:
+    if is_paused:  # the environment is paused by another rollback, such as one with --source
         waits_for = (*search.missing(newest), "after a rollback, promote it only if it has a fix or a revert")
         return replace(status, waiting=_pending(newest, waits_for))
     if missing := search.missing(newest):

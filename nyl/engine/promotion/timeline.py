@@ -1,4 +1,8 @@
-"""Lazy access to the files of a state's earlier commits, across `nyl state move`."""
+"""Read the earlier commits of nyl's state on demand, including those from before a `nyl state move`.
+
+A state has a desired and an observed ref, which may be the same. A `Timeline` lists the commits of one ref, newest
+first. A `RevisionReader` reads their documents, such as the receipt that a unit had before the last reconcile.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -33,11 +37,15 @@ class Revision(Struct, frozen=True):
     position: int
     paths: StatePaths
     at: Instant
+    """The time in the trailer `Nyl-Evaluated-At`, or the commit's time if that is missing or invalid."""
     trailers: Mapping[str, str]
 
 
 class Timeline:
-    """The commits of one state ref, from a fixed tip back to the state's initialization. Each is read once."""
+    """The commits of one state ref, from a fixed tip back to the state's initialization. Each is read once.
+
+    `side` specifies the ref: `FileRole.DESIRED` or `FileRole.OBSERVED`.
+    """
 
     def __init__(self, access: StateAccess, tip: str, side: FileRole) -> None:
         self._unread = _revisions(access, tip, side)
@@ -72,6 +80,7 @@ class Timeline:
 
 
 def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revision]:
+    """Yield the commits from `tip` backwards. After a move, continue with those of the previous location."""
     location: Data = stored_location(access.refs.location)
     entries = walk(access, tip, summaries=False, files=True)
     for position in count():
@@ -81,7 +90,7 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
         paths = StatePaths(location.get("path", ""))
         blob = access.documents.find(entry.commit, paths.state)
         if blob is None:
-            return
+            return  # The state did not exist yet in this commit.
         yield Revision(entry.commit, position, paths, _evaluated_at(entry), entry.record.trailers)
         if old_location := _moved_from(access, entry, StoredFile(Origin(entry.commit, paths.state), blob)):
             joins_refs = _is_single_ref(location) and not _is_single_ref(old_location)
@@ -91,8 +100,10 @@ def _revisions(access: StateAccess, tip: str, side: FileRole) -> Iterator[Revisi
 
 
 def _tip_before_move(access: StateAccess, move_commit: str, side: FileRole, *, joins_refs: bool) -> str:
+    """Return the old ref's tip, which is the last parent of the commit that moved the state."""
     access.fetch_history(move_commit)
     parents = stored_parents(access.repository, [move_commit])[move_commit]
+    # If two refs became one, the commit has both old tips as its last parents: the desired, then the observed one.
     if joins_refs and side is FileRole.DESIRED:
         return parents[-2]
     return parents[-1]
@@ -108,8 +119,9 @@ def _moved_from(access: StateAccess, entry: TransitionCommit, state_file: Stored
     if trailers.get(OPERATION) != "state-move":
         return None
     if parse_transition(access.message(entry.commit)).units:
-        return None
+        return None  # Only the listed units were moved.
     record = access.documents.one(codec.STATE_RECORD, state_file)
+    # Environments may share a ref, so the move may be that of another one.
     if not record.events or trailers[ENVIRONMENT] not in environment_names(record):
         return None
     move_event = record.events[-1]
@@ -157,7 +169,7 @@ class RevisionReader:
         return {name: self._parsed_by_blob[file.blob] for name, file in files.items()}
 
     def files(self, revision: Revision, units: Iterable[str]) -> Mapping[FileRole, Mapping[str, StoredFile]]:
-        """Return the units' files by role and unit, without artifacts and observations."""
+        """Return the units' files by role and unit. Artifacts and drift results, which have a `name`, are omitted."""
         files: dict[FileRole, dict[str, StoredFile]] = {role: {} for role in FileRole}
         wanted = frozenset(units)
         for path, entry in self.access.documents.tree(revision.commit, revision.paths).items():
