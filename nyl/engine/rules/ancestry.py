@@ -160,10 +160,12 @@ def reverted_changes(earlier: Sequence[UnitVersion], source: UnitVersion, later:
     if not earlier:
         return ()
     deployed = earlier[-1]
-    restored = {change for version in earlier for change in missing_changes(before=version, after=source, other=later)}
+    restored: set[str] = set()
+    for version in earlier:
+        restored.update(missing_changes(before=version, after=source, other=later))
     # The deployed version lacks all of the run's changes, so this lists them.
-    pending = missing_changes(before=deployed, after=source, other=deployed)
-    return tuple(change for change in pending if change in restored)
+    run_changes = missing_changes(before=deployed, after=source, other=deployed)
+    return tuple(change for change in run_changes if change in restored)
 
 
 def superseded_error(environment: str, source: str, tip: str, undone: list[str]) -> NylError:
@@ -217,16 +219,16 @@ def _missing_fields(before: object, after: object, other: object, pointer: str) 
     if _is_same(before, after):
         return
     in_before, in_after, in_other = map(_members, (before, after, other))
-    if in_before is not None and in_after is not None and in_other is not None:
-        keys = sorted({*in_before, *in_after})
-        for key in keys:
-            yield from _missing_fields(
-                in_before.get(key, _ABSENT), in_after.get(key, _ABSENT), in_other.get(key, _ABSENT), join(pointer, key)
-            )
-        if keys:
-            return
-    if _is_same(before, other):
-        yield pointer
+    lacks_members = not in_before and not in_after
+    # A scalar is compared as a whole. So is a change without any members, such as the addition of `tags: []`.
+    if in_before is None or in_after is None or in_other is None or lacks_members:
+        if _is_same(before, other):
+            yield pointer
+        return
+    for key in sorted({*in_before, *in_after}):
+        yield from _missing_fields(
+            in_before.get(key, _ABSENT), in_after.get(key, _ABSENT), in_other.get(key, _ABSENT), join(pointer, key)
+        )
 
 
 def _members(value: object) -> Mapping[str, object] | None:

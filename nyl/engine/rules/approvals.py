@@ -170,15 +170,8 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
     # An approval with a digest limits the unit to that change, even if the unit requires no approval.
     if need is None and approval.digest is None:
         return None
-    has_approved_inputs = (approval.key, approval.uid) == (subject.key, subject.uid)
-    # With --plan, a unit that waits for a producer is approved before it has a key. The plan limits its inputs instead.
-    if not (has_approved_inputs or approval.covers_any_key):
-        requirement = need.text if need else "the approval is limited to one change"
-        changed = phrased(
-            text="its execution key changed during the run, so the approval no longer applies",
-            for_people="its inputs changed during the run, so the approval no longer applies",
-        )
-        return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
+    if not _covers_inputs(approval, subject):
+        return _inputs_differ_stop(need)
     if approval.digest is not None:
         return None
     # After `nyl exec`, the text of `need` already asks for a digest.
@@ -188,6 +181,22 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         text = "its approval must include the digest of a reviewed change (requireDigest: true)"
         return approval_stop(Cause.DIGEST_REQUIRED, text)
     return None
+
+
+def _covers_inputs(approval: Consent, subject: ApprovalSubject) -> bool:
+    # With --plan, a unit that waits for a producer is approved before it has a key. The plan limits its inputs instead.
+    if approval.covers_any_key:
+        return True
+    return (approval.key, approval.uid) == (subject.key, subject.uid)
+
+
+def _inputs_differ_stop(need: Stop | None) -> Stop:
+    requirement = need.text if need else "the approval is limited to one change"
+    changed = phrased(
+        text="its execution key changed during the run, so the approval no longer applies",
+        for_people="its inputs changed during the run, so the approval no longer applies",
+    )
+    return approval_stop(Cause.INPUTS_DIFFER, Clauses(requirement, changed))
 
 
 def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> bool:
@@ -222,21 +231,26 @@ def approvals_by_environment(
     Raises NYL-APPROVAL-INVALID for malformed or conflicting digests, and NYL-USAGE for an ambiguous or unselected
     environment.
     """
-    found: dict[str, dict[str, str | None]] = {name: {} for name in environments}
-    for text in arguments:
-        name, equals, digest = text.partition("=")
+    digests_by_environment: dict[str, dict[str, str | None]] = {name: {} for name in environments}
+    for argument in arguments:
+        name, equals_sign, digest = argument.partition("=")
         environment, unit = unit_option(name, environments)
-        if equals and not is_digest(digest):
-            raise _malformed(text, name, digest)
-        known = found[environment].get(unit)
-        if equals and known is not None and known != digest:
+        digests = digests_by_environment[environment]
+        if not equals_sign:
+            digests.setdefault(unit, None)  # keep the digest of an earlier `--approve db=DIGEST`
+            continue
+        if not is_digest(digest):
+            raise _malformed(argument, name, digest)
+        if digests.get(unit) not in (None, digest):
             raise _two_digests(environment, unit)
-        found[environment][unit] = digest if equals else known
-    addresses = copied.split()
-    return {
-        name: Approvals(digests, everything, frozenset(unit for unit in digests if f"{name}/{unit}" in addresses))
-        for name, digests in found.items()
-    }
+        digests[unit] = digest
+
+    copied_addresses = copied.split()
+    approvals = {}
+    for environment, digests in digests_by_environment.items():
+        copied_units = frozenset(unit for unit in digests if f"{environment}/{unit}" in copied_addresses)
+        approvals[environment] = Approvals(digests, everything, copied_units)
+    return approvals
 
 
 def _malformed(text: str, name: str, digest: str) -> NylError:

@@ -47,10 +47,11 @@ def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempt
     receipt = observed.receipt if observed else None
     attempts = _stored_attempts(document, receipt)
     if attempts is None:
-        attempts = _attempts_after(receipt, started=_first_run_may_have_started(document, observed))
-    if attempts.started or observed is None:
-        return attempts
-    if _observed_shows_attempt(document, observed):
+        # A unit gets its uid when it first runs. If it has no receipt, that run was an attempt.
+        ran_without_success = receipt is None and document.unit.uid is not None
+        started = ran_without_success and not _was_refused_every_claim(document, observed)
+        attempts = _attempts_after(receipt, started=started)
+    if not attempts.started and _observed_shows_effects(document, observed):
         return replace(attempts, started=True)
     return attempts
 
@@ -65,7 +66,7 @@ def applied_states(document: DesiredUnit | None, observed: ObservedUnit | None) 
     # An interrupted plan or `nyl exec` records the serial that it finds, although no one has checked its resources.
     if observed is None or observed.repair or has_attempt(document, observed):
         return frozenset()
-    return frozenset(version for version in observed.claims.values() if version)
+    return frozenset(lineage_and_serial for lineage_and_serial in observed.claims.values() if lineage_and_serial)
 
 
 def may_exist(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
@@ -134,8 +135,8 @@ def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[
     producers = [*attempts_of(document, observed).producers, *declared_producers(document)]
     if observed is not None and observed.receipt is not None and last_success(document, observed) is None:
         # The spec of the last success was not kept, so only its receipt still names its producers.
-        cited = observed.receipt.provenance.values()
-        producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in cited]
+        origins = observed.receipt.provenance.values()
+        producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in origins]
     return tuple(dict.fromkeys(producers))
 
 
@@ -168,18 +169,19 @@ def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: 
     producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
         earlier = attempts_of(previous, observed)
-        changes_teardown = any(
-            previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS
-        )
         attempts = replace(
             attempts,
             succeeded=last_success(previous, observed),
-            other_teardown=changes_teardown or earlier.other_teardown,
+            other_teardown=_changes_teardown(previous, document) or earlier.other_teardown,
             versions=earlier.versions,
         )
         producers = (*producers_of(previous, observed), *producers)
     attempts = replace(attempts, source_commit=document.source_commit, producers=tuple(dict.fromkeys(producers)))
     return replace(document, attempts=attempts)
+
+
+def _changes_teardown(previous: DesiredUnit, document: DesiredUnit) -> bool:
+    return any(previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS)
 
 
 def with_own_version(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
@@ -191,9 +193,9 @@ def with_own_version(document: DesiredUnit, observed: ObservedUnit | None) -> De
     if document.unit.kind != SCRIPT_KIND or not attempts.started:
         return document
     inputs = teardown_inputs(document.spec)
-    earlier = (each for each in attempts.versions if teardown_inputs(each.spec) != inputs)
-    version = replace(document, attempts=None, inputs=replace(document.inputs, files=()))
-    return replace(document, attempts=replace(attempts, versions=(*earlier, version)))
+    other_documents = (each for each in attempts.versions if teardown_inputs(each.spec) != inputs)
+    short_copy = replace(document, attempts=None, inputs=replace(document.inputs, files=()))
+    return replace(document, attempts=replace(attempts, versions=(*other_documents, short_copy)))
 
 
 def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
@@ -204,7 +206,8 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
     if previous is None or not may_exist(previous, observed):
         # A new unit keeps its uid, but no claim. `claims` stays None for a kind that has no claims.
         return replace(started, attempts=Attempts(started=False), claims=None if started.claims is None else {})
-    return with_known_attempts(_with_earlier_spec(earlier=previous, newest=started), observed)
+    restored = _with_earlier_spec(earlier=previous, newest=started)
+    return with_known_attempts(restored, observed)
 
 
 def inherit_attempts(
@@ -243,9 +246,8 @@ def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) ->
 def without_void_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Drop the stored attempts if they are void, as they are once the unit has succeeded again."""
     receipt = observed.receipt if observed else None
-    if document.attempts is None or _stored_attempts(document, receipt) is not None:
-        return document
-    return replace(document, attempts=None)
+    is_void = document.attempts is not None and _stored_attempts(document, receipt) is None
+    return replace(document, attempts=None) if is_void else document
 
 
 def without_attempts(document: DesiredUnit, observed: ObservedUnit) -> DesiredUnit:
@@ -301,21 +303,17 @@ def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts
     return attempts if (attempts.receipt_run, attempts.receipt_key) == latest else None
 
 
-def _first_run_may_have_started(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Guess this for a unit without stored attempts. One without a uid has never run, or was torn down."""
-    if observed is not None and observed.receipt is not None:
+def _observed_shows_effects(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    if observed is None:
         return False
-    return document.unit.uid is not None and not _was_refused_every_claim(document, observed)
-
-
-def _observed_shows_attempt(document: DesiredUnit, observed: ObservedUnit) -> bool:
     # A teardown that a person stopped halfway may have destroyed some of the resources.
     if observed.receipt is not None and observed.receipt.abandoned_teardown is not None:
         return True
     condition = observed.condition
     if condition is None or condition.work is not Work.EXECUTION:
         return False
-    return not (condition.unstarted or _was_refused_every_claim(document, observed))
+    failed_before_effects = condition.unstarted or _was_refused_every_claim(document, observed)
+    return not failed_before_effects
 
 
 def _was_refused_every_claim(document: DesiredUnit, observed: ObservedUnit | None) -> bool:

@@ -100,27 +100,34 @@ class UnitAttestations(Struct, frozen=True):
     def of(self, unit: str) -> Attestations | None:
         """Return the document for a unit's latest receipt, or None if there is nothing to store."""
         subject = receipt_subject(self._observed(unit))
-        document = self._latest_document(unit)
         if subject is None:
             return None
-        declares_attestations = self.declared.get(unit, Dependencies()).attests
-        if document is None and not declares_attestations:
-            return None
-
-        foreign_runs = self._foreign_runs(unit)
-        rechecked = self.rechecked.get(unit, {})
-        if document is not None:
-            document = replace(document, foreign_runs={**document.foreign_runs, **foreign_runs})
-            if dependency := self.later_dependency(unit):
-                document = _outdated(document, dependency)
-        elif foreign_runs or rechecked:
-            # Even without a result, a document remembers the other environments' runs so far. They must not outdate a
-            # pass that `nyl attest` adds later.
-            document = Attestations(subject, results={}, foreign_runs=foreign_runs)
+        document = self._latest_document(unit)
+        if document is None:
+            document = self._empty_document(unit, subject)
         else:
+            document = self._with_dependency_runs(unit, document)
+        if document is None:
             return None
-        merged = merge_results(document, subject, rechecked)
+        merged = merge_results(document, subject, self.rechecked.get(unit, {}))
         return document if merged is None else merged
+
+    def _empty_document(self, unit: str, subject: Subject) -> Attestations | None:
+        """Return the first document for a receipt, or None if the unit needs no document."""
+        if not self.declared.get(unit, Dependencies()).attests:
+            return None
+        # Even without a result, a document remembers the other environments' runs so far. They must not outdate a
+        # pass that `nyl attest` adds later.
+        foreign_runs = self._foreign_runs(unit)
+        if foreign_runs or self.rechecked.get(unit):
+            return Attestations(subject, results={}, foreign_runs=foreign_runs)
+        return None
+
+    def _with_dependency_runs(self, unit: str, document: Attestations) -> Attestations:
+        """Record the other environments' runs, and outdate the results if a dependency ran after the unit."""
+        document = replace(document, foreign_runs={**document.foreign_runs, **self._foreign_runs(unit)})
+        dependency = self.later_dependency(unit)
+        return _outdated(document, dependency) if dependency else document
 
     def later_dependency(self, unit: str) -> str | None:
         """Return the nearest dependency that ran after a unit, if the stored attestations do not reflect that yet."""
@@ -169,13 +176,16 @@ class UnitAttestations(Struct, frozen=True):
         return self._rank(unit) == len(self.dead_runs)
 
     def _ran_after(self, dependency: str, unit: str) -> bool:
-        own = receipt_subject(self._observed(unit))
-        theirs = receipt_subject(self._observed(dependency))
-        # `evidence` has the dead runs whose checkpoints are kept for `nyl recover --accept`.
-        if own and theirs and self._has_new_receipt(unit) and own.run in set(self.snapshot.evidence):
-            # That command adopts a result after other runs were recorded. Only the run IDs order them.
-            return str(theirs.run) > str(own.run)
+        unit_receipt = receipt_subject(self._observed(unit))
+        dependency_receipt = receipt_subject(self._observed(dependency))
+        if unit_receipt and dependency_receipt and self._may_be_adopted(unit, unit_receipt):
+            # Later runs may have been recorded before the adoption, so only the run IDs give the order.
+            return str(dependency_receipt.run) > str(unit_receipt.run)
         return self._rank(dependency) > self._rank(unit)
+
+    def _may_be_adopted(self, unit: str, receipt: Subject) -> bool:
+        """Return whether a new receipt is from a dead run whose checkpoints were kept for `nyl recover --accept`."""
+        return self._has_new_receipt(unit) and receipt.run in set(self.snapshot.evidence)
 
 
 def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:
@@ -186,10 +196,10 @@ def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[st
     document = document_for(stored, subject) or Attestations(subject, {})
     known = document.results
     changed = {name: entry for name, entry in new.items() if name not in known or known[name].result != entry.result}
-    outdated = {name: dependency for name, dependency in document.outdated.items() if name not in new}
-    if not changed and outdated == document.outdated:
+    still_outdated = {name: dependency for name, dependency in document.outdated.items() if name not in new}
+    if not changed and still_outdated == document.outdated:
         return None
-    return replace(document, results=dict(sorted({**known, **changed}.items())), outdated=outdated)
+    return replace(document, results=dict(sorted({**known, **changed}.items())), outdated=still_outdated)
 
 
 def driver_results(reported: Mapping[str, str], at: Instant) -> dict[str, Attestation]:
@@ -217,10 +227,11 @@ def tested_units(unit: str, desired_of: Callable[[str], DesiredUnit | None]) -> 
 
 def upstream_runs(snapshot: StateSnapshot, unit: str) -> dict[str, str]:
     """Return the run that last executed a stored unit and each of its dependencies there, by `environment/unit`."""
-    upstream = tested_units(unit, snapshot.desired.get)
-    observed = {name: snapshot.observed[name] for name in upstream if name in snapshot.observed}
-    runs = {name: run for name, document in observed.items() if (run := followed_run(document.receipt))}
-    return {str(UnitAddress(name, snapshot.environment)): run for name, run in runs.items()}
+    runs = {}
+    for name in tested_units(unit, snapshot.desired.get):
+        if name in snapshot.observed and (run := followed_run(snapshot.observed[name].receipt)):
+            runs[str(UnitAddress(name, snapshot.environment))] = run
+    return runs
 
 
 def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[AttestationReport, ...]:
@@ -283,8 +294,9 @@ def environment_attestation_reports(
     if names is None:
         names = environment_names(snapshot.environment_record)
     record = snapshot.environment_record
-    receipts = receipts_digest(snapshot.observed, record.ownership) if names and record else None
-    subject = Subject(receipts=receipts) if receipts else None
+    subject = None
+    if names and record and (receipts := receipts_digest(snapshot.observed, record.ownership)):
+        subject = Subject(receipts=receipts)
     results = results_for(snapshot.attestations.get(ENVIRONMENT_SCOPE), subject)
     return attestation_reports(names, results, external=names)
 
@@ -428,15 +440,16 @@ def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
 
 
 def _foreign_dependencies_run_since(
-    foreign: Mapping[str, str], document: Attestations, observed: ObservedUnit | None
+    latest_runs: Mapping[str, str], document: Attestations, observed: ObservedUnit | None
 ) -> list[str]:
     """Return the dependencies in other environments whose last run is known to neither the document nor the receipt.
 
     A dependency may have been renamed, so only the run IDs are compared.
     """
-    followed = observed.receipt.dependency_runs if observed and observed.receipt else None
-    known = {*document.foreign_runs.values(), *(followed or {}).values()}
-    return [name for name, run in foreign.items() if run not in known]
+    known_runs = set(document.foreign_runs.values())
+    if observed and observed.receipt and observed.receipt.dependency_runs:
+        known_runs.update(observed.receipt.dependency_runs.values())
+    return [name for name, run in latest_runs.items() if run not in known_runs]
 
 
 def _outdated(document: Attestations, dependency: str) -> Attestations:

@@ -93,9 +93,12 @@ class Destruction(Struct, frozen=True):
         """Return `shown` without the replacements for which the comment had other new values than this plan."""
         if comment.inputs in self.inputs:
             return shown
-        same = {address for address, _ in comment.targets.items() & self.targets.items()}
-        kept = (each for each in shown.resources if each.action is not ResourceAction.REPLACE or each.address in same)
-        return replace(shown, resources=tuple(kept))
+        with_same_values = {address for address, _ in comment.targets.items() & self.targets.items()}
+
+        def matches(change: ResourceChange) -> bool:
+            return change.action is not ResourceAction.REPLACE or change.address in with_same_values
+
+        return replace(shown, resources=tuple(filter(matches, shown.resources)))
 
     def without_data_loss(self, shown: ShownUnit) -> ShownUnit:
         """Return `shown` without a teardown, and without the changes that can lose data, such as deleting a volume."""
@@ -137,33 +140,41 @@ class CommentApproval(Struct, frozen=True):
     """Empty if every planned destruction is approved."""
 
 
-class _LaterMerges:
-    """What the comments that were read so far show. They are read newest first, so these can affect older ones."""
+class _NewerComments:
+    """The comments that were read so far. The newest come first, because they affect what older ones approve."""
 
-    def __init__(self) -> None:
+    def __init__(self, planned: Destruction) -> None:
+        self._planned = planned
         self._unrelated = set[int]()  # the pull requests that did not change the unit
-        self._pending_in = defaultdict[ResourceChange, set[int]](set)
-        self._seen_as_planned = set[ResourceChange]()  # the pending destructions whose final values a person saw
+        self._pending_in = defaultdict[ResourceChange, set[int]](set)  # the pull requests that list it as pending
+        self._final_values_seen = set[ResourceChange]()  # the pending destructions that a person saw as planned now
 
-    def add(self, comment: PlanComment, pending: ShownUnit, seen_as_planned: ShownUnit) -> None:
-        self._seen_as_planned.update(seen_as_planned.resources)
+    def add(self, comment: PlanComment, pending: ShownUnit) -> None:
+        reviewed, _ = _reviewed_changes(self._planned, comment, pending, self._overwriters_of(comment))
+        self._final_values_seen.update(reviewed.resources)
         for change in pending.resources:
             self._pending_in[change].add(comment.number)
         if comment.on_base:
             self._unrelated.add(comment.number)
 
-    def overwriters_of(self, comment: PlanComment) -> frozenset[int | None]:
+    def approved_by(self, older: PlanComment, own: ShownUnit) -> tuple[ShownUnit, list[Objection]]:
+        """Return which of its `own` destructions an older comment approves, and the objections to the others."""
+        overwriters = self._overwriters_of(older)
+        reviewed, objections = _reviewed_changes(self._planned, older, own, overwriters)
+        if older.is_unattended:
+            return reviewed, objections
+        # In the module's last example, this adds the replacement that pull request 3 caused and 4 showed.
+        shown_again = tuple(change for change in own.resources if self._was_shown_again(change, overwriters))
+        return reviewed | ShownUnit(resources=shown_again), objections
+
+    def _overwriters_of(self, comment: PlanComment) -> frozenset[int | None]:
         """Return the later merges and pushes that may have undone a pull request's change to the unit."""
         return comment.overwritten_by - self._unrelated
 
-    def shown_again(self, own: ShownUnit, overwriters: Set[int | None]) -> ShownUnit:
-        """Return the destructions in `own` whose final values a later comment has shown.
-
-        In the module's last example, this approves the replacement that 3 caused and 4 showed.
-        """
+    def _was_shown_again(self, change: ResourceChange, overwriters: Set[int | None]) -> bool:
         # A pull request that lists a destruction as pending has neither undone it nor caused it again.
-        not_undone = (change for change in own.resources if overwriters <= self._pending_in[change])
-        return ShownUnit(resources=tuple(change for change in not_undone if change in self._seen_as_planned))
+        kept_by_all_overwriters = overwriters <= self._pending_in[change]
+        return kept_by_all_overwriters and change in self._final_values_seen
 
 
 def approved_destructions(
@@ -179,22 +190,18 @@ def approved_destructions(
     approved = _NOTHING
     counted = list[int]()
     objections = list[tuple[int, Objection]]()
-    later = _LaterMerges()
+    newer_comments = _NewerComments(planned)
 
     for commit in undeployed_commits(commits, runs):
         for comment in comments_of(commit.id):
             own, pending = _own_and_pending(comment, commits, runs)
-            overwriters = later.overwriters_of(comment)
-            valid, reasons = _still_valid(planned, comment, own, overwriters)
-            if not comment.is_unattended:
-                valid |= later.shown_again(own, overwriters)
-            if valid != _NOTHING:
-                approved |= valid
+            changes, own_objections = newer_comments.approved_by(comment, own)
+            if changes != _NOTHING:
+                approved |= changes
                 counted.append(comment.number)
-
-            seen_as_planned, _ = _still_valid(planned, comment, pending, overwriters)
-            later.add(comment, pending, seen_as_planned)
-            objections += [(comment.number, each) for each in (*_why_not_own(comment, pending), *reasons)]
+            for objection in (*_why_not_own(comment, pending), *own_objections):
+                objections.append((comment.number, objection))
+            newer_comments.add(comment, pending)
         if approved.covers(planned.changes):
             return CommentApproval(approved, tuple(counted), ())
     return CommentApproval(approved, tuple(counted), tuple(objections))
@@ -206,23 +213,23 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
     A run uses up the comments of its commit and of all older ones. The run that got furthest decides, which need not
     be the latest, because that may have been a rollback.
     """
-    lags = [_lag(commits, run) for run in runs]
-    awaiting_retry = _count_awaiting_retry(runs, lags)
-    undeployed = min(lags[awaiting_retry:], default=len(commits))
-    return commits[:undeployed]
+    commits_behind = [_count_newer_commits(commits, run) for run in runs]
+    awaiting_retry = _count_awaiting_retry(runs, commits_behind)
+    undeployed_count = min(commits_behind[awaiting_retry:], default=len(commits))
+    return commits[:undeployed_count]
 
 
-def _count_awaiting_retry(runs: Sequence[UnitRun], lags: Sequence[int]) -> int:
+def _count_awaiting_retry(runs: Sequence[UnitRun], commits_behind: Sequence[int]) -> int:
     """Count the latest runs that failed and were not rolled back. They leave their comments for the retry."""
     for index, run in enumerate(runs):
         # The run that followed this one deployed an older commit.
-        was_rolled_back = index > 0 and lags[index - 1] > lags[index]
+        was_rolled_back = index > 0 and commits_behind[index - 1] > commits_behind[index]
         if was_rolled_back or not run.may_be_retried:
             return index
     return len(runs)
 
 
-def _lag(commits: Sequence[Commit], run: UnitRun) -> int:
+def _count_newer_commits(commits: Sequence[Commit], run: UnitRun) -> int:
     """Count the commits that are newer than a run's. If its source is not on the branch, the time decides."""
     by_time = len(list(takewhile(lambda commit: commit.time > run.time, commits)))
     ids = [commit.id for commit in commits]
@@ -240,7 +247,7 @@ def _own_and_pending(
     pending = comment.pending
     if pending is None:
         return comment.own, _NOTHING
-    if not _is_deployed(pending, commits, runs):
+    if not _is_base_deployed(pending, commits, runs):
         return comment.own, ShownUnit(resources=pending.resources)
     replaced = tuple(each for each in pending.resources if each.action is ResourceAction.REPLACE)
     # A resource can be deleted a second time only if someone has restored it.
@@ -248,40 +255,40 @@ def _own_and_pending(
     return comment.own | ShownUnit(resources=replaced), ShownUnit(resources=deleted)
 
 
-def _is_deployed(pending: PendingDestructions, commits: Sequence[Commit], runs: Sequence[UnitRun]) -> bool:
+def _is_base_deployed(pending: PendingDestructions, commits: Sequence[Commit], runs: Sequence[UnitRun]) -> bool:
     """Return whether the base's work was deployed after the comment's plan, and not rolled back."""
-    last = next((run for run in runs if not run.may_be_retried), None)
-    if last is None or last.is_override:
+    last_run = next((run for run in runs if not run.may_be_retried), None)
+    if last_run is None or last_run.is_override:
         return False
-    ran_before_plan = pending.state in last.states
+    ran_before_plan = pending.state in last_run.states
     if ran_before_plan:
         return False
     # If the base commit did not change the unit, the unit last ran from an older commit, but with the same key.
-    if pending.execution_key is not None and pending.execution_key == last.execution_key:
+    if pending.execution_key is not None and pending.execution_key == last_run.execution_key:
         return True
     ids = [commit.id for commit in commits]
-    if last.source not in ids:
+    if last_run.source not in ids:
         return False
-    deployed_ids = ids[ids.index(last.source) :]
+    deployed_ids = ids[ids.index(last_run.source) :]
     return pending.base in deployed_ids
 
 
-def _still_valid(
+def _reviewed_changes(
     planned: Destruction, comment: PlanComment, displayed: ShownUnit, overwriters: Set[int | None]
 ) -> tuple[ShownUnit, list[Objection]]:
     """Return the displayed changes that were reviewed as they are planned now, and the objections to the others."""
     objections = []
-    shown = planned.matching(displayed, comment)
-    if shown != displayed:
+    reviewed = planned.matching(displayed, comment)
+    if reviewed != displayed:
         objections.append(Objection.OTHER_VALUES)
-    harmless = planned.without_data_loss(shown)
-    if comment.is_unattended and harmless != shown:
+    harmless = planned.without_data_loss(reviewed)
+    if comment.is_unattended and harmless != reviewed:
         objections.append(Objection.UNATTENDED)
-        shown = harmless
-    if overwriters and shown != _NOTHING:
+        reviewed = harmless
+    if overwriters and reviewed != _NOTHING:
         objections.append(Objection.OVERWRITTEN)
-        shown = _NOTHING
-    return shown, objections
+        reviewed = _NOTHING
+    return reviewed, objections
 
 
 def _why_not_own(comment: PlanComment, pending: ShownUnit) -> list[Objection]:

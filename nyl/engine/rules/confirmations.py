@@ -64,7 +64,7 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
     environments = [section.environment for section in report.environments]
     finished = _finished(report)
 
-    def remaining(options: Iterable[str]) -> tuple[str, ...]:
+    def without_finished(options: Iterable[str]) -> tuple[str, ...]:
         return tuple(each for each in options if unit_option(each, environments) not in finished)
 
     # The pauses that the person has agreed to end in earlier questions stay agreed.
@@ -72,8 +72,8 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
     return replace(
         request,
         # --reapply would run a unit again, and a unit that was torn down can no longer be named.
-        units=remaining(request.units) if request.reapply else request.units,
-        deletions=replace(request.deletions, teardown_of=remaining(request.deletions.teardown_of)),
+        units=without_finished(request.units) if request.reapply else request.units,
+        deletions=replace(request.deletions, teardown_of=without_finished(request.deletions.teardown_of)),
         approval=_confirmed_approvals(request.approval, report, question),
         confirmation=Confirmation(resumed=resumed_pauses.union(question.pauses.values())),
     )
@@ -93,13 +93,15 @@ def without_waiting_warnings(report: Report, question: Question) -> Report:
 
     Those are the ones about a pause, those that the question replaces, and all about the other unfinished units.
     """
-    waiting = _rows(report).keys() - _finished(report) - question.plans.keys()
+    other_unfinished = _rows(report).keys() - _finished(report) - question.plans.keys()
 
     def is_shown(diagnostic: Diagnostic) -> bool:
         # The answer decides whether a pause remains.
         if diagnostic.code is Code.ENVIRONMENT_PAUSED:
             return False
-        return (diagnostic.environment, diagnostic.unit) not in waiting and not question.replaces(diagnostic)
+        if (diagnostic.environment, diagnostic.unit) in other_unfinished:
+            return False
+        return not question.replaces(diagnostic)
 
     sections = (replace(each, diagnostics=tuple(filter(is_shown, each.diagnostics))) for each in report.environments)
     return replace(report, environments=tuple(sections))
@@ -138,21 +140,21 @@ def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Quest
     """Add the shown digests, and drop the options that would approve more in a second pass than in the first."""
     environments = [section.environment for section in report.environments]
     finished_or_confirmed = _finished(report) | question.plans.keys()
-    waiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
-    still_waiting = waiting - finished_or_confirmed
-    options = []
-    for option in choice.units:
+    awaiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
+    # An approval without a digest covers only a unit that waits when its pass starts. A unit that still waits despite
+    # such an approval began to wait during the pass, with inputs that the person has not seen.
+    still_awaiting = awaiting - finished_or_confirmed
+
+    def is_kept(option: str) -> bool:
         name, _, digest = option.partition("=")
         address = unit_option(name, environments)
-        if address in finished_or_confirmed:
-            continue
-        # An approval covers only a unit that waits when its pass starts. This unit began to wait during the pass, with
-        # inputs that the person has not seen. A digest is kept, because it still approves only one change.
-        if address in still_waiting and not digest:
-            continue
-        options.append(option)
-    options += (f"{environment}/{unit}={row.shown_digest}" for (environment, unit), row in question.plans.items())
-    return replace(choice, units=tuple(options), everything=choice.everything and not still_waiting)
+        if address in still_awaiting:
+            return bool(digest)  # a digest still approves only one change
+        return address not in finished_or_confirmed
+
+    confirmed = [f"{environment}/{unit}={row.shown_digest}" for (environment, unit), row in question.plans.items()]
+    approves_all = choice.everything and not still_awaiting
+    return replace(choice, units=(*filter(is_kept, choice.units), *confirmed), everything=approves_all)
 
 
 def _rows(report: Report) -> dict[Address, UnitReport]:
@@ -166,20 +168,21 @@ def _finished(report: Report) -> Set[Address]:
 def _finished_work(section: EnvironmentReport) -> EnvironmentReport:
     """Return a section without the units that have work left, and without the diagnostics that say so."""
     rows = tuple(row for row in section.units if row.is_finished)
-    waiting = {row.unit for row in section.units} - {row.unit for row in rows}
+    unfinished = {row.unit for row in section.units} - {row.unit for row in rows}
 
     def still_applies(diagnostic: Diagnostic) -> bool:
         # The later pass reports the pause again, unless it has ended it.
         if diagnostic.severity is Severity.ERROR or diagnostic.code is Code.ENVIRONMENT_PAUSED:
             return False
-        return diagnostic.unit not in waiting
+        return diagnostic.unit not in unfinished
 
     return replace(section, units=rows, diagnostics=tuple(filter(still_applies, section.diagnostics)), exit_hints=())
 
 
 def _combined_section(earlier: EnvironmentReport, later: EnvironmentReport) -> EnvironmentReport:
     """Join an environment's two passes. A later `current` row must not hide that a unit ran or was renamed."""
-    rows = {row.unit: row for row in earlier.units if row.verdict is not Result.CURRENT or row.moved_from}
+    ran_or_renamed = (row for row in earlier.units if row.verdict is not Result.CURRENT or row.moved_from)
+    rows = {row.unit: row for row in ran_or_renamed}
     for row in later.units:
         would_hide_earlier_work = row.unit in rows and row.verdict is Result.CURRENT
         if not would_hide_earlier_work:

@@ -64,7 +64,7 @@ from nyl.units.outcomes import FailureCategory, InspectOutcome, NotApplied, Succ
 
 _MAX_SUBSETS = 256
 """Enough for every combination of eight sensitive outputs."""
-_REPAIRED = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
+_CHANGED_WITH_EXEC = Phrase("its receipt predates a repair", "changed with `nyl exec` since its last run")
 
 
 class DecisionStatus(Enum):
@@ -314,23 +314,16 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """
     decision = candidate.decision
     if candidate.current:
-        is_unattended = candidate.safe and candidate.policy is None and candidate.repair is None
+        reruns_without_approval = candidate.safe and candidate.policy is None and candidate.repair is None
         permitted = _permit_current(candidate, rules)
-        return replace(permitted, unsafe=not is_unattended, restores=permitted.drifted or permitted.forced)
+        return replace(permitted, unsafe=not reruns_without_approval, restores=permitted.drifted or permitted.forced)
     if decision.status is not DecisionStatus.READY:
         return decision
     # An inspection changes nothing, so only the execution that may follow it needs the approval.
     if decision.inspecting:
         needs_approval = candidate.policy is not None or _need_of_approval(candidate, rules, decision) is not None
         return replace(decision, unsafe=needs_approval)
-    has_drift = candidate.drift is not None
-    # The retry of a failed drift repair is still a repair, and must not bypass its approval.
-    if has_drift and candidate.keyed:
-        decision = replace(decision, drifted=True)
-    repairs_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
-    if repairs_drift or candidate.unit in rules.reapplied:
-        decision = replace(decision, restores=True)
-    return _apply_approval(candidate, rules, decision)
+    return _permit_ready(candidate, rules)
 
 
 def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
@@ -449,10 +442,10 @@ def key_for_receipt(
     # Earlier releases hashed files that the unit does not use. An upgrade alone must not run it again.
     if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
         return receipt.execution_key
-    if not _sensitive(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
+    if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
         return key
     # Hiding a leaked value must not run a one-time script again.
-    for outputs in _unmarked(spec):
+    for outputs in _outputs_before_marks(spec):
         if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
             return receipt.execution_key
     return key
@@ -465,7 +458,7 @@ def without_sensitive_values(
     cleaned = {}
     for name, document in desired.items():
         stored = observed.get(name)
-        sensitive = _sensitive(document.resolved_spec) if document else []
+        sensitive = _sensitive_outputs(document.resolved_spec) if document else []
         if stored is None or stored.receipt is None:
             continue
         if stored.receipt.outputs.keys() & sensitive:
@@ -533,27 +526,41 @@ def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
         return _apply_approval(candidate, rules, forced)
     # After `nyl exec`, the receipt may no longer describe the resources.
     if candidate.repair is not None:
-        repaired = Decision(DecisionStatus.READY, Clauses(_REPAIRED), drifted=is_drifted, repaired=True)
+        repaired = Decision(DecisionStatus.READY, Clauses(_CHANGED_WITH_EXEC), drifted=is_drifted, repaired=True)
         return _apply_approval(candidate, rules, repaired)
     if is_drifted:
         return _permit_drift_repair(candidate, rules)
     return candidate.decision
 
 
+def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
+    """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
+    decision = candidate.decision
+    has_drift = candidate.drift is not None
+    # The unit's inputs have not changed, so it retries a failed drift repair. That must not bypass its approval.
+    if has_drift and candidate.keyed:
+        decision = replace(decision, drifted=True)
+    repairs_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
+    if repairs_drift or candidate.unit in rules.reapplied:
+        decision = replace(decision, restores=True)
+    return _apply_approval(candidate, rules, decision)
+
+
 def _permit_drift_repair(candidate: Candidate, rules: RunRules) -> Decision:
     """Run a current unit that has drifted, or report the drift if this run does not repair it."""
     details = "" if candidate.drift == DRIFT.text else f": {candidate.drift}"
     reason = Sentence(DRIFT, details)
-    restoring = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
-    reapply_options = _options_for_unit(candidate, GrantedOptions(approval=restoring.stop is not None), reapply=True)
+    repair_decision = _apply_approval(candidate, rules, Decision(DecisionStatus.READY, reason, drifted=True))
+    needs_approval = repair_decision.stop is not None
+    reapply_options = _options_for_unit(candidate, GrantedOptions(approval=needs_approval), reapply=True)
     # --unit excludes the repair. The receipt stays readable, so that the drift does not block a selected consumer.
     if rules.only is not None and candidate.unit not in rules.only:
         return _drifted(reason, reapply_options)
     if rules.drift_repair is DriftRepair.MANUAL:
         return _drifted(Clauses(reason, "automatic repair is disabled (driftRepair: manual)"), reapply_options)
     if not rules.repairs:
-        return replace(restoring, status=DecisionStatus.DRIFTED)
-    return restoring
+        return replace(repair_decision, status=DecisionStatus.DRIFTED)
+    return repair_decision
 
 
 def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Decision:
@@ -570,11 +577,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     if stop is None:
         stop = missing_approval(subject, approval, need=_need_of_approval(candidate, rules, decision))
     if stop is not None:
-        if stop.lifted_by is not None:
-            stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-        # `drifted` makes a waiting unit readable. Consumers must not read one whose last execution failed.
-        waiting = replace(decision, drifted=decision.drifted and candidate.current)
-        return _awaiting(waiting, stop)
+        return _stopped(candidate, decision, stop)
     if approval_covers(subject, approval):
         return replace(decision, approval=approval)
     # Only `when: destructive` gets here. The unit starts, and stops if its plan would destroy something.
@@ -582,6 +585,16 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
         limit = replace(decision.limit or Permission(), destruction_needs_approval=True)
         return replace(decision, limit=limit)
     return decision
+
+
+def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
+    """Make a ready unit await approval, and record the options that would let it run."""
+    if stop.lifted_by is not None:
+        stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
+    # `drifted` lets consumers read a waiting unit's outputs. They must not do so after its drift repair has failed.
+    if not candidate.current:
+        decision = replace(decision, drifted=False)
+    return _awaiting(decision, stop)
 
 
 def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
@@ -608,21 +621,21 @@ def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision)
     return None
 
 
-def _sensitive(spec: Mapping[str, Any]) -> list[str]:
+def _sensitive_outputs(spec: Mapping[str, Any]) -> list[str]:
     return sorted(name for name, declaration in spec.get("outputs", {}).items() if declaration.get("sensitive"))
 
 
-def _unmarked(spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+def _outputs_before_marks(spec: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield the output declarations with some of the `sensitive` marks omitted or false."""
     outputs = spec["outputs"]
-    for names in islice(_subsets(_sensitive(spec)), _MAX_SUBSETS):
+    for names in islice(_subsets(_sensitive_outputs(spec)), _MAX_SUBSETS):
         omitted = dict(outputs)
-        disabled = dict(outputs)
+        set_to_false = dict(outputs)
         for name in names:
             omitted[name] = {field: value for field, value in outputs[name].items() if field != "sensitive"}
-            disabled[name] = {**outputs[name], "sensitive": False}
+            set_to_false[name] = {**outputs[name], "sensitive": False}
         yield omitted
-        yield disabled
+        yield set_to_false
 
 
 def _subsets(names: list[str]) -> Iterator[tuple[str, ...]]:
