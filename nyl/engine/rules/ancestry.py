@@ -2,6 +2,7 @@
 
 The *tip* is the newest commit of the branch. If one commit removes `cache` and the tip restores it, a late job for the
 first commit must not tear `cache` down. `undone_work` lists such work, and `superseded_error` stops the run.
+`reverted_changes` finds the files and fields that the tip has reverted.
 
 A person may also deploy an older commit on purpose. If a hotfix branched off before `cache` was added, it lacks `cache`
 but never removed it. `keeps_unit` then *spares* the unit: it is retained instead of torn down, until
@@ -28,7 +29,7 @@ _ABSENT = object()
 
 
 class Relation(Enum):
-    """How a source commit relates to a recorded commit."""
+    """How a source commit relates to the recorded commit, from which a unit was deployed."""
 
     CONTAINS = auto()
     """The source commit is the recorded one, or a descendant of it."""
@@ -45,11 +46,11 @@ class UnitVersion(Struct, frozen=True):
     spec: Mapping[str, Any] = {}
     """The fields that count in the execution key, with unresolved references."""
     files: Mapping[tuple[str, str], tuple[str, bool]] = {}
-    """Each file's digest and executable bit, by the spec field that includes the file and by path."""
+    """(The spec field that includes a file, its path) -> (its digest, whether it is executable)."""
 
 
 class Execution(Struct, frozen=True):
-    """A unit that would run, and whether its spec and files equal those of its receipt."""
+    """A unit that would run. It is *unchanged* in a commit that has the spec and files of its last success."""
 
     kind: Kind
     unchanged_at_source: bool
@@ -78,7 +79,7 @@ class TipUnits(Struct, frozen=True):
 
 
 def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
-    """Return whether a deployed unit stays as it is, although the source commit lacks it or has another version.
+    """Return whether a deployed unit is left as it is, instead of being torn down or run from the source commit.
 
     Callers ask this before a teardown, and before they run a unit with `forwardOnly: true`, such as a migration.
     `is_changed` returns whether the source commit's own branch, such as a hotfix, has removed or edited the unit.
@@ -88,15 +89,15 @@ def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward
     # Deploying an ancestor is a deliberate rollback, which spares only forward-only units.
     if relation is Relation.OLDER:
         return is_forward_only
-    # A diverged commit asks only for its own changes. The same applies if the history is unknown.
+    # A hotfix must not undo the changes that it merely lacks. An unknown history is treated the same way.
     return not is_changed()
 
 
 def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> bool:
     """Return whether a later source commit removes a spared unit, and does not merely lack it too.
 
-    `relation` compares it with the last deployed commit that declared the unit, and `is_changed` is as in `keeps_unit`.
-    A rollback or an unknown history decides nothing, so the unit stays until a commit does.
+    `relation` compares that commit with the last deployed commit that declared the unit. `is_changed` returns whether
+    the source commit's own branch has removed the unit. After a rollback, or with an unknown history, the unit stays.
     """
     if relation is Relation.DIVERGED:
         return is_changed()
@@ -104,9 +105,9 @@ def removes_spared_unit(relation: Relation, is_changed: Callable[[], bool]) -> b
 
 
 def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
-    """Describe the work that the tip undoes.
+    """Describe the work that the tip undoes, in phrases such as "declares cache again".
 
-    A unit that runs only for a producer, for drift or for a retry has no change of its own to undo.
+    An execution is not listed if the unit has no change of its own, and runs only for a producer, drift or a retry.
     """
     undone = []
     for name, unit in work.executions.items():
@@ -127,7 +128,7 @@ def undone_work(work: PendingWork, tip: TipUnits) -> list[str]:
 
 
 def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
-    """Return whether a version's spec or one of its files differs from that of every merge base."""
+    """Return whether a branch has edited a unit: its spec or one of its files differs from every merge base."""
     if all(version.spec != base.spec for base in bases):
         return True
     keys = {key for each in (version, *bases) for key in each.files}
@@ -135,7 +136,7 @@ def has_own_change(version: UnitVersion, bases: Sequence[UnitVersion]) -> bool:
 
 
 def missing_changes(before: UnitVersion, after: UnitVersion, other: UnitVersion) -> tuple[str, ...]:
-    """Return the files and fields that changed between two versions, and that `other` has as they were before.
+    """Return the files and fields that changed from `before` to `after`, but still have their old value in `other`.
 
     If `size` is 1 in `before`, 2 in `after` and 1 in `other`, the result is `spec.size`. If it is 3 in `other`, the
     result is empty. A file that `after` added and that `other` lacks counts too.
@@ -163,7 +164,7 @@ def reverted_changes(earlier: Sequence[UnitVersion], source: UnitVersion, later:
     restored: set[str] = set()
     for version in earlier:
         restored.update(missing_changes(before=version, after=source, other=later))
-    # The deployed version lacks all of the run's changes, so this lists them.
+    # With `other` equal to `before`, every change counts as missing, so this lists all changes of the run.
     run_changes = missing_changes(before=deployed, after=source, other=deployed)
     return tuple(change for change in run_changes if change in restored)
 
@@ -180,16 +181,16 @@ def superseded_error(environment: str, source: str, tip: str, undone: list[str])
 
 
 def tip_warning(environment: str, message: str, unit: str | None = None) -> Diagnostic:
-    """Build the warning for destructive work that is left to the tip's run.
+    """Build the warning that this run skips a unit's destructive work, and leaves it to the run for the tip.
 
-    Omit `unit` to report that the tip is invalid: its configuration has an error, so that its own run fails.
+    Without `unit`, the warning reports that the tip is invalid: its configuration has an error, so its own run fails.
     """
     fix = newer_commit_step(environment) if unit else invalid_tip_step(environment)
     return Diagnostic(Code.SOURCE_SUPERSEDED, message, fix, Severity.WARNING, environment, unit)
 
 
 def with_invalid_tip_fix(environment: str, diagnostics: Sequence[Diagnostic]) -> Sequence[Diagnostic]:
-    """If the tip is invalid, advise correcting it in the warnings of all units that wait for its run."""
+    """If one `tip_warning` reports an invalid tip, make all of them advise correcting the tip."""
     warnings = [each for each in diagnostics if each.code is Code.SOURCE_SUPERSEDED]
     is_tip_invalid = any(each.unit is None for each in warnings)
     if not is_tip_invalid:

@@ -4,7 +4,7 @@ Suppose that `db` has `approval: manual`, and a person passes `--approve prod/db
 
 1. `approvals_by_environment` parses the options into `Approvals`.
 2. `ApproverSources` identifies the person, for the audit record and not for access control.
-3. When the run starts, it binds each approval to the unit's execution key. The result is a `Consent`.
+3. When the run starts, it stores each approval in a `Consent`, with the unit's execution key at that time.
 4. Before `db` starts, `missing_approval` checks that the `Consent` still applies. If not, it returns a `Stop`, which
    is the reason that a unit does not proceed.
 
@@ -39,11 +39,11 @@ class ApprovalSubject(Struct, frozen=True):
     key: str
     """The unit's execution key."""
     uid: str | None = None
-    """The incarnation to tear down, or None for an execution."""
+    """The ID of the incarnation to tear down, or None for an execution."""
     policy: ApprovalPolicy | None = None
     """The unit's `spec.approval`."""
     replanned: str | None = None
-    """The digest of the change planned in this run, if it differs from the approved one."""
+    """Set once this run has planned a change other than the approved one. It is the new change's digest."""
     repaired: bool = False
     """Whether `nyl exec` changed the unit, so that the approval must include a digest."""
 
@@ -55,7 +55,7 @@ class Approvals(Struct, frozen=True):
     """Unit -> the reviewed change's digest, if one was given."""
     everything: bool = False
     copied: frozenset[str] = frozenset()
-    """The units whose digest CI copied from a plan. No person has approved it, so it waives no failed policy."""
+    """The units whose digest CI copied from a plan. No person entered it, so it cannot override a failed policy."""
 
     @property
     def any(self) -> bool:
@@ -71,7 +71,7 @@ class ApproverIdentity(StrEnum):
     LOCAL = "local"
     """From the workstation's Git user."""
     VERIFIED = "verified"
-    """From a lookup."""
+    """From an `ApproverLookup`, such as the CI system's API."""
     UNVERIFIED = "unverified"
     """No reviewer of the CI run is known. `by` is whoever started a manual run on GitHub, and otherwise empty."""
 
@@ -87,7 +87,7 @@ class ApproverQuery(Struct, frozen=True):
 
 
 class Approver(Struct, frozen=True):
-    """The approvers and the source of their identity."""
+    """The people who approved. `source` is where they did so, such as a CI run or "local"."""
 
     by: tuple[str, ...]
     source: str
@@ -154,14 +154,14 @@ class ApproverSources(Struct, frozen=True):
 
 
 def approval_covers(subject: ApprovalSubject, approval: Consent | None) -> bool:
-    """Return whether the approval would let the subject proceed if it required one, even if it does not."""
+    """Return whether an approval is valid for the subject, whether or not the subject requires one."""
     return missing_approval(subject, approval, need=MANUAL_APPROVAL) is None
 
 
 def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: Stop | None) -> Stop | None:
     """Return why the subject awaits approval, or None if it may proceed.
 
-    `need` is the stop that applies without an approval, or None if the subject requires no approval.
+    `need` is the reason that the subject requires an approval, such as `MANUAL_APPROVAL`, or None if it requires none.
     """
     if subject.replanned is not None:
         return plan_differs(subject.replanned)
@@ -174,7 +174,7 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         return _inputs_differ_stop(need)
     if approval.digest is not None:
         return None
-    # After `nyl exec`, the text of `need` already asks for a digest.
+    # The approval has no digest. After `nyl exec`, one is required, and the message of `need` already says so.
     if subject.repaired:
         return need
     if subject.policy is not None and subject.policy.require_digest:
@@ -184,7 +184,8 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
 
 
 def _covers_inputs(approval: Consent, subject: ApprovalSubject) -> bool:
-    # With --plan, a unit that waits for a producer is approved before it has a key. The plan limits its inputs instead.
+    # With --plan, a unit that waits for a producer can be approved before its execution key is known. The plan file
+    # then limits its inputs.
     if approval.covers_any_key:
         return True
     return (approval.key, approval.uid) == (subject.key, subject.uid)

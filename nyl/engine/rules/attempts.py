@@ -12,10 +12,18 @@ but both may exist. Each start record therefore has the field `attempts`, which 
     other_teardown   whether an attempt had other `TEARDOWN_INPUTS`, so that the teardown warns about leftovers like B
     versions         in a preview, the documents of a script's attempts, so that each can be torn down
 
-`start_record` writes the field, and `without_start` takes that back if the execution had no effect. The field names the
-receipt that it follows, and a newer receipt makes it void. Always read it with `attempts_of`, which checks that.
+The field names the receipt that it follows, and becomes *void* with a newer receipt. Always read it with `attempts_of`,
+which checks that. These functions update it:
 
-In this module, `document` is a unit's desired document, and `observed` has its receipt and condition.
+    start_record            before an execution
+    with_own_version        before the execution of a preview's script
+    without_start           after a failure that had no effect
+    with_known_attempts     before the unit's condition is cleared or replaced
+    without_void_attempts   after a success
+    without_attempts        to discard the attempts, as for `nyl recover --unchanged`
+
+In this module, `document` is a unit's desired document, and `observed` has its receipt and condition. A document has a
+`spec` as declared, and a `resolved_spec` with the values of its references. Its `uid` identifies the incarnation.
 """
 
 from collections.abc import Iterable, Iterator
@@ -42,12 +50,12 @@ def teardown_inputs(spec: Data) -> dict[str, Any]:
 def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
     """Return the attempts since a unit's receipt.
 
-    Older nyl versions stored none, so a missing receipt or a condition also counts as an attempt that started.
+    Older nyl releases did not store them, so `started` is also inferred from the unit's other records.
     """
     receipt = observed.receipt if observed else None
     attempts = _stored_attempts(document, receipt)
     if attempts is None:
-        # A unit gets its uid when it first runs. If it has no receipt, that run was an attempt.
+        # A unit without a uid has never run, or was torn down. With a uid but no receipt, it may have started.
         ran_without_success = receipt is None and document.unit.uid is not None
         started = ran_without_success and not _was_refused_every_claim(document, observed)
         attempts = _attempts_after(receipt, started=started)
@@ -62,8 +70,9 @@ def has_attempt(document: DesiredUnit | None, observed: ObservedUnit | None) -> 
 
 
 def applied_states(document: DesiredUnit | None, observed: ObservedUnit | None) -> frozenset[str]:
-    """Return the lineage and serial of each Terraform state as a unit's last success left it, if still recorded."""
-    # An interrupted plan or `nyl exec` records the serial that it finds, although no one has checked its resources.
+    """Return the Terraform states that a unit's last success left behind, each as "lineage 4f2a, serial 5"."""
+    # `observed.claims` has these values. However, an interrupted plan (an attempt) and `nyl exec` (`repair`) overwrite
+    # them with the serial that they find, although no one has checked that state's resources.
     if observed is None or observed.repair or has_attempt(document, observed):
         return frozenset()
     return frozenset(lineage_and_serial for lineage_and_serial in observed.claims.values() if lineage_and_serial)
@@ -89,7 +98,7 @@ def last_success(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
 
 
 def is_reverted(key: str | None, observed: ObservedUnit | None) -> bool:
-    """Return whether `key` is that of a unit's last success, and an execution with another key has failed since."""
+    """Return whether a unit is back at the key of its last success, after an unsuccessful execution of another key."""
     if observed is None or observed.receipt is None or observed.condition is None:
         return False
     if observed.condition.work is not Work.EXECUTION:
@@ -98,7 +107,7 @@ def is_reverted(key: str | None, observed: ObservedUnit | None) -> bool:
 
 
 def is_unproven(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether a script has no recorded spec that succeeded. Its spec may name someone else's resources."""
+    """Return whether a script has no recorded spec that succeeded, so that it may name someone else's resources."""
     return document.unit.kind == SCRIPT_KIND and last_success(document, observed) is None
 
 
@@ -112,8 +121,8 @@ def why_unproven(observed: ObservedUnit | None) -> str:
 def predates_empty_secret_check(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     """Return whether a unit may have been deployed with an empty secret that its spec does not allow.
 
-    Up to 0.1.0, nyl passed empty secrets. Only a receipt records nyl's version. A unit that never succeeded therefore
-    counts unless it has `attempts.source_commit`, which those versions did not write.
+    Up to 0.1.0, nyl passed empty secrets to units. Only a receipt records the nyl release. Without a receipt, a missing
+    `attempts.source_commit` identifies those releases, because they did not write that field.
     """
     if observed is not None and observed.receipt is not None:
         return observed.receipt.nyl_version == "0.1.0"
@@ -150,7 +159,7 @@ def with_producers(document: DesiredUnit, observed: ObservedUnit | None, added: 
 
 
 def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
-    """Yield the producers of one document's references and `dependsOn`."""
+    """Yield the units that a document's references read, which `provenance` records, and those in its `dependsOn`."""
     for origin in document.provenance.values():
         yield Producer(origin.unit, origin.environment, origin.uid)
     for entry in document.spec.get("dependsOn", ()):
@@ -163,9 +172,10 @@ def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document of an execution that is about to start, with its `attempts` filled in.
 
-    `previous` is the document that it overwrites. If that may have resources, its success and attempts carry over.
+    `previous` is the unit's recorded document. If the unit may have resources, its last success and attempts are kept.
     """
     attempts = _attempts_after(observed.receipt if observed else None, started=True)
+    # `document` may already be a start record, as when a dead run is imported.
     producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
         earlier = attempts_of(previous, observed)
@@ -187,7 +197,7 @@ def _changes_teardown(previous: DesiredUnit, document: DesiredUnit) -> bool:
 def with_own_version(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Add a script's document to `attempts.versions`, so that a preview can tear it down if it does not succeed.
 
-    It replaces an earlier one with the same declared teardown inputs, which limits the size of the state.
+    To limit the size of the state, the copy replaces any earlier copy with the same declared teardown inputs.
     """
     attempts = attempts_of(document, observed)
     if document.unit.kind != SCRIPT_KIND or not attempts.started:
@@ -204,7 +214,7 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
     `previous` and `observed` are from before the execution, so earlier attempts remain.
     """
     if previous is None or not may_exist(previous, observed):
-        # A new unit keeps its uid, but no claim. `claims` stays None for a kind that has no claims.
+        # The unit is new, so it gives up the claims that it reserved. A kind that has no claims keeps its None.
         return replace(started, attempts=Attempts(started=False), claims=None if started.claims is None else {})
     restored = _with_earlier_spec(earlier=previous, newest=started)
     return with_known_attempts(restored, observed)
@@ -215,16 +225,19 @@ def inherit_attempts(
 ) -> tuple[DesiredUnit, ObservedUnit | None]:
     """Return a renamed or moved unit's documents, with the attempts of the record that it replaces.
 
-    Suppose that `db` is renamed to `database`, which fails as a new unit until `movedFrom` is added. `document` and
-    `observed` are then the records of `db`. `replaced` and `failure` are those of `database`, which need not have a
-    condition, because its run may have been killed.
+    Suppose that `db` is renamed to `database` without `movedFrom`, so that `database` runs as a new unit and fails.
+    Once `movedFrom` is added, the records of `db` replace those of `database`. The arguments are then:
+
+                     desired      observed
+        db           `document`   `observed`
+        database     `replaced`   `failure`, which has no condition if the run was killed
     """
     # An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
     if replaced is None or replaced.execution_key == document.execution_key:
         return document, observed
     if not has_attempt(replaced, failure):
         return document, observed
-    # Record it as if the renamed unit itself had started with the replaced document.
+    # Record the attempt as if `db` itself had started with the spec of `database`.
     attempts = start_record(replaced, previous=document, observed=observed).attempts
     document = replace(document, attempts=attempts)
     if failure is None or failure.condition is None:
@@ -233,11 +246,11 @@ def inherit_attempts(
 
 
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Store in `attempts` what only the unit's condition shows, before that condition is cleared or replaced."""
+    """Store the result of `attempts_of`, before the condition from which it may be inferred is cleared or replaced."""
     if observed is None or observed.condition is None:
         return document
     attempts = attempts_of(document, observed)
-    # With a receipt, an absent field already means "no attempt". Without one, it would count as an attempt.
+    # For a unit with a receipt, `attempts_of` infers `started=False` anyway. Without a receipt, it would infer True.
     if not attempts.started and observed.receipt is not None:
         return document
     return replace(document, attempts=attempts)
@@ -269,7 +282,7 @@ def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
 
 
 def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
-    """Return the spec and inputs of `earlier`. The identity, the state of any removal and the hold stay the newest."""
+    """Return `earlier`, with the unit's names, hold and safeguards, and the state of any removal, from `newest`."""
     return replace(
         earlier,
         unit=newest.unit,
@@ -295,7 +308,7 @@ def _attempts_after(receipt: Receipt | None, *, started: bool) -> Attempts:
 
 
 def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts | None:
-    """Return the stored attempts if they follow this receipt. Those of a removed incarnation follow none."""
+    """Return the stored attempts, or None if they are void: they follow another receipt, or the unit was removed."""
     attempts = document.attempts
     if attempts is None or document.unit.uid is None:
         return None
@@ -317,10 +330,10 @@ def _observed_shows_effects(document: DesiredUnit, observed: ObservedUnit | None
 
 
 def _was_refused_every_claim(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether an older nyl version stopped a new unit at its claims, before the unit had any effect."""
+    """Return whether an older nyl release stopped a new unit, before any effect, because its claims were refused."""
     if observed is None or observed.condition is None:
         return False
     if observed.receipt or observed.claims:
         return False
-    # `claims` would list any claim that was granted. None proves nothing, because it means that none were recorded.
+    # An empty `document.claims` shows that no claim was granted. The value None only means that they were not recorded.
     return observed.condition.category == FailureCategory.OWNERSHIP and document.claims == {}

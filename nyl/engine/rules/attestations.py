@@ -1,9 +1,12 @@
 """Decide which attestations still count, report their status, and decide whether an environment is settled.
 
-Suppose that the unit `smoke` tests `web`, and reports `qa: pass`. The result is stored in a document with its
-*subject*, the thing that was tested: here one receipt of `smoke`, and for an environment's attestation all its
-receipts. A document counts only for its subject, so `qa` is pending again if `smoke` gets a new receipt without a
-result. It also becomes pending if `web` runs again, which *outdates* the pass.
+Suppose that the unit `smoke` tests `web`, and reports `qa: pass`. The result is stored in an `Attestations` document
+with its *subject*, which is the current receipt of `smoke`. `qa` becomes pending again in two cases:
+
+* `smoke` gets a new receipt without a result, because a document counts only for its own subject.
+* `web` runs again, which *outdates* the pass.
+
+The subject of an environment's attestation is the set of all its receipts.
 
 A unit's driver reports its results, except for the *external* ones, which `nyl attest` records.
 
@@ -49,7 +52,7 @@ _STORED_RANK = -1
 
 
 class Dependencies(Struct, frozen=True):
-    """The units that a unit depends on."""
+    """A unit's dependencies, and whether it declares attestations (`attests`)."""
 
     units: Collection[str] = ()
     """Its direct dependencies in the same environment."""
@@ -59,14 +62,14 @@ class Dependencies(Struct, frozen=True):
     This includes the units that `net` depends on in `infra`.
     """
     attests: bool = False
-    """Whether it declares attestations."""
 
 
 class UnitAttestations(Struct, frozen=True):
     """Derives the attestations that apply once `checkpoints` are recorded in `snapshot`.
 
-    A pass describes the system that was tested, so it is removed when a direct or indirect dependency executes after
-    it. A `fail` remains until the test is repeated. `_rank` orders the executions without relying on runners' clocks.
+    `snapshot` is nyl's stored state. A pass describes the system that was tested, so it is removed when a direct or
+    indirect dependency executes later. A `fail` remains until the test is repeated. `_rank` orders the executions
+    without relying on the runners' clocks.
     """
 
     snapshot: StateSnapshot
@@ -83,7 +86,7 @@ class UnitAttestations(Struct, frozen=True):
     """The receipts in `checkpoints` that were copied from the state's history. They count as stored, not as new."""
 
     def changes(self) -> dict[str, Attestations | None]:
-        """Return the documents to write, by unit. None deletes those of a replaced receipt."""
+        """Return the documents to write, by unit. None deletes the document of a unit whose receipt is replaced."""
         stored = self.snapshot.attestations
         units = {*stored, *self.checkpoints, *self.declared} - {ENVIRONMENT_SCOPE}
         changes: dict[str, Attestations | None] = {}
@@ -91,7 +94,7 @@ class UnitAttestations(Struct, frozen=True):
             document = self.of(unit)
             if document == stored.get(unit):
                 continue
-            # A run that changes nothing else must not write a commit to delete a document that no longer counts.
+            # A document that no longer counts stays until the next receipt, so that its deletion causes no commit.
             if document is None and not self._has_new_receipt(unit):
                 continue
             changes[unit] = document
@@ -130,7 +133,7 @@ class UnitAttestations(Struct, frozen=True):
         return _outdated(document, dependency) if dependency else document
 
     def later_dependency(self, unit: str) -> str | None:
-        """Return the nearest dependency that ran after a unit, if the stored attestations do not reflect that yet."""
+        """Return the nearest dependency that ran after a unit, unless the stored document already reflects that."""
         later = [name for name in self._tested_units(unit) if self._ran_after(name, unit)]
         document = self._latest_document(unit)
         if document and not self._ran_in_this_run(unit):
@@ -215,7 +218,7 @@ def checkpoint_changes(
 
 
 def after_checkpoint(stored: Attestations | None, checkpoint: Checkpoint) -> Attestations | None:
-    """Return the attestations of a checkpoint's receipt. Stored ones take precedence, because they are newer."""
+    """Return the document for a checkpoint's receipt. If the state has one too, that one is newer, and is used."""
     subject = receipt_subject(checkpoint.observed)
     return document_for(stored, subject) or document_for(checkpoint.attestations, subject)
 
@@ -226,7 +229,7 @@ def tested_units(unit: str, desired_of: Callable[[str], DesiredUnit | None]) -> 
 
 
 def upstream_runs(snapshot: StateSnapshot, unit: str) -> dict[str, str]:
-    """Return the run that last executed a stored unit and each of its dependencies there, by `environment/unit`."""
+    """Return the ID of the last run of a stored unit and of each of its `tested_units`, by `environment/unit`."""
     runs = {}
     for name in tested_units(unit, snapshot.desired.get):
         if name in snapshot.observed and (run := followed_run(snapshot.observed[name].receipt)):
@@ -243,14 +246,14 @@ def unit_attestation_reports(snapshot: StateSnapshot, unit: str) -> tuple[Attest
 
 
 def declared_statuses(spec: Data, document: Attestations | None, kind: str = "") -> tuple[AttestationReport, ...]:
-    """Return the status of the attestations that a unit's spec declares. `document` is about its receipt."""
+    """Return the status of the attestations that a unit's spec declares, given the document for its receipt."""
     names = declared_names(spec)
     reports = document_reports(names, document, declared_names(spec, external=True)) if names else ()
     return tuple(replace(report, verifiable=may_verify(kind, spec)) for report in reports)
 
 
 def may_verify(kind: str, spec: Data) -> bool:
-    """Return False for a script without a `verify` step. For other kinds, only the driver can rule it out."""
+    """Return whether `nyl verify` may test a unit. A script needs a `verify` step; other kinds' drivers decide."""
     return kind != SCRIPT_KIND or "verify" in spec
 
 
@@ -271,7 +274,7 @@ def document_reports(
 def attestation_reports(
     names: Iterable[str], results: Mapping[str, Attestation], external: Collection[str] = ()
 ) -> tuple[AttestationReport, ...]:
-    """Return the status of each name, which is pending without a result. `results` must all still count."""
+    """Return each name's result, or pending if it has none. The caller must have removed any outdated passes."""
     return tuple(_report(name, results.get(name), external=name in external) for name in names)
 
 
@@ -290,7 +293,7 @@ def undeclared_reports(latest: ObservedUnit | None, snapshot: StateSnapshot) -> 
 def environment_attestation_reports(
     snapshot: StateSnapshot, names: tuple[str, ...] | None = None
 ) -> tuple[AttestationReport, ...]:
-    """Return the status of `names`, by default the stored Environment's, for the stored receipts."""
+    """Return the status of an environment's own attestations. `names` defaults to those that it declares."""
     if names is None:
         names = environment_names(snapshot.environment_record)
     record = snapshot.environment_record
@@ -361,7 +364,7 @@ def pending_clause(report: AttestationReport) -> str:
 
 
 def rerun_advice(report: AttestationReport) -> str:
-    """Explain which tests are repeated automatically if a dependency made a driver's pass pending, or return ""."""
+    """Explain how to have an outdated test repeated automatically, or return "" if that advice does not apply."""
     if not report.outdated_by or report.external or report.is_due:
         return ""
     return "a reconcile repeats the test of an `idempotent` unit that has a `rerun: true` dependency and no `approval`"
@@ -385,7 +388,7 @@ def settle(
 ) -> Settled | None:
     """Return the `settled` field of an environment whose units are all current, or None if one has no valid receipt.
 
-    Its `since` starts the soak time, and stays the same as long as the receipts do.
+    The soak time counts from `Settled.since`, which is kept as long as the receipts stay the same.
     """
     receipts = receipts_digest(observed, record.ownership)
     if receipts is None:
@@ -398,8 +401,8 @@ def settle(
 def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, settles: bool, writes: bool) -> bool:
     """Return whether a reconcile that changes no desired unit must still write the environment's record.
 
-    It must if `record` differs from `stored` in something that promotions read. `settles` is whether the run may mark
-    the environment as settled, and `writes` whether it writes a state commit in any case.
+    It must if the new `record` differs from the `stored` one in a field that promotions read. `settles` is whether the
+    run may mark the environment as settled. `writes` is whether the run writes a state commit anyway.
     """
     if stored is None:
         return settles or record.applied_promotion_sequence is not None
@@ -407,7 +410,7 @@ def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, 
         return True
     if record.settled != stored.settled:
         is_settled = record.settled is not None
-        # The loss of `settled` alone causes no commit.
+        # If the environment is no longer settled, that is recorded only along with other changes.
         if is_settled or writes:
             return True
     # These fields record the last promotion that a run applied, and the units that have yet to run for it.
@@ -442,7 +445,7 @@ def _recorded_dependencies(document: DesiredUnit | None) -> set[str]:
 def _foreign_dependencies_run_since(
     latest_runs: Mapping[str, str], document: Attestations, observed: ObservedUnit | None
 ) -> list[str]:
-    """Return the dependencies in other environments whose last run is known to neither the document nor the receipt.
+    """Return the dependencies in other environments that have run since the unit's document and receipt were written.
 
     A dependency may have been renamed, so only the run IDs are compared.
     """

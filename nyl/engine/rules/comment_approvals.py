@@ -1,16 +1,17 @@
 """Decide which of a unit's planned destructions a person has approved by merging a pull request.
 
-Suppose that pull request 1 deletes a volume, and that its plan comment shows this. Its merge approves the deletion
-once. If a rollback restores the volume, the comment is used up, and the second deletion waits.
+nyl posts each pull request's plan as a comment. The comment divides a unit's destructions into the pull request's
+*own*, and the *pending* ones, which the base branch plans too. A merge approves only its own, and only once:
 
-A merge approves only the destructions that it causes. If pull request 2 edits the module's README while the deletion
-waits, its comment lists the deletion as pending, and approves nothing.
+* Pull request 1 deletes a volume, and its merge approves that. The run that deploys it *uses up* the comment. If a
+  rollback restores the volume, the second deletion waits.
+* Pull request 2 edits the module's README while that deletion waits. Its comment lists the deletion as pending, and
+  approves nothing.
+* Pull request 3 replaces a server, and 4 changes that server's image before 3 is deployed. They approve the replacement
+  together: 3 has caused it, and 4 has shown its final values.
 
-Two comments can also approve a destruction together. If 3 replaces a server, and 4 changes that server's image before 3
-is deployed, then 3 has caused the replacement and 4 has shown its final values.
-
-`approved_destructions` is the entry point. It collects the changes in a `ShownUnit`, which despite its name is a set of
-one unit's destructive changes, shown or not. `a | b` is their union, and `a.covers(b)` tests for a superset.
+`approved_destructions` is the entry point. A `ShownUnit` is a set of one unit's destructive changes, whether or not
+anyone saw them. `a | b` is the union of two such sets, and `a.covers(b)` tests for a superset.
 """
 
 from collections import defaultdict
@@ -47,11 +48,11 @@ class UnitRun(Struct, frozen=True):
     has_failed: bool = False
     execution_key: str | None = None
     states: frozenset[str] = frozenset()
-    """The state commits that include this run."""
+    """The commits of nyl's state that include this run's result."""
 
     @property
     def may_be_retried(self) -> bool:
-        """Whether the branch's next deployment continues this one."""
+        """Whether the branch's next deployment retries this run."""
         return self.has_failed and not self.is_override
 
 
@@ -62,7 +63,7 @@ class PlanComment(Struct, frozen=True):
     own: ShownUnit = _NOTHING
     """The displayed destructions that the pull request causes."""
     pending: PendingDestructions | None = None
-    """The displayed destructions that its base branch planned too."""
+    """The displayed destructions that its base branch planned too, with the base's commit and execution key."""
     inputs: str | None = None
     """The digest of the unit's inputs."""
     targets: Mapping[str, str] = {}
@@ -90,7 +91,8 @@ class Destruction(Struct, frozen=True):
     """The unit's kind, such as `OpenTofu`."""
 
     def matching(self, shown: ShownUnit, comment: PlanComment) -> ShownUnit:
-        """Return `shown` without the replacements for which the comment had other new values than this plan."""
+        """Return `shown` without the replacements whose new values differ between the comment and this plan."""
+        # With the same inputs, the values are not compared. Those of a provisional plan, for example, were assumed.
         if comment.inputs in self.inputs:
             return shown
         with_same_values = {address for address, _ in comment.targets.items() & self.targets.items()}
@@ -104,15 +106,15 @@ class Destruction(Struct, frozen=True):
         """Return `shown` without a teardown, and without the changes that can lose data, such as deleting a volume."""
         if shown.action == Action.TEARDOWN:
             return _NOTHING
-        # The comments of some nyl versions do not record which objects are volumes, but the fresh plan does.
+        # The fresh plan is included because it marks the volumes, which the comments of some nyl releases do not.
         lost = data_losses(self.kind, (*shown.resources, *self.changes.resources))
         return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
     def stateless(self) -> ShownUnit:
         """Return the planned replacements of Terraform resources that contain no data, such as `terraform_data`.
 
-        They need no comment if a person deploys a chosen commit. A rollback that stopped at them would keep the failed
-        version live, so `--no-destroy` allows them too.
+        They need no comment if a person deploys a chosen commit. `--no-destroy` allows them too, because a rollback
+        that stopped at them would leave the failed version deployed.
         """
         if self.kind not in TERRAFORM_KINDS or self.changes.action == Action.TEARDOWN:
             return _NOTHING
@@ -132,7 +134,7 @@ class Objection(StrEnum):
 
 
 class CommentApproval(Struct, frozen=True):
-    """The approved destructions, and the pull requests whose comments did and did not count, newest first."""
+    """The approved destructions. `counted` and `objections` have the numbers of pull requests, newest first."""
 
     changes: ShownUnit
     counted: tuple[int, ...]
@@ -185,7 +187,8 @@ def approved_destructions(
 ) -> CommentApproval:
     """Return the destructions that merges have approved. The branch's `commits` and the unit's `runs` are newest first.
 
-    `comments_of` returns the comments of the pull request that a commit merged. It is called only as far as needed.
+    `comments_of` returns the comments of the pull request that a commit merged. Older commits are skipped once every
+    planned destruction is approved.
     """
     approved = _NOTHING
     counted = list[int]()
@@ -210,8 +213,8 @@ def approved_destructions(
 def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[Commit]:
     """Return the newest commits, whose comments no run has used up. Both arguments are newest first.
 
-    A run uses up the comments of its commit and of all older ones. The run that got furthest decides, which need not
-    be the latest, because that may have been a rollback.
+    A run uses up the comments of its commit and of all older commits. The run that deployed the newest commit therefore
+    decides. That need not be the latest run, which may have been a rollback.
     """
     commits_behind = [_count_newer_commits(commits, run) for run in runs]
     awaiting_retry = _count_awaiting_retry(runs, commits_behind)
@@ -220,9 +223,9 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
 
 
 def _count_awaiting_retry(runs: Sequence[UnitRun], commits_behind: Sequence[int]) -> int:
-    """Count the latest runs that failed and were not rolled back. They leave their comments for the retry."""
+    """Count the latest runs that failed and were not rolled back. They use up no comment, which their retry needs."""
     for index, run in enumerate(runs):
-        # The run that followed this one deployed an older commit.
+        # `index - 1` is the next run in time. It was a rollback if it is further behind the branch.
         was_rolled_back = index > 0 and commits_behind[index - 1] > commits_behind[index]
         if was_rolled_back or not run.may_be_retried:
             return index
@@ -230,27 +233,32 @@ def _count_awaiting_retry(runs: Sequence[UnitRun], commits_behind: Sequence[int]
 
 
 def _count_newer_commits(commits: Sequence[Commit], run: UnitRun) -> int:
-    """Count the commits that are newer than a run's. If its source is not on the branch, the time decides."""
+    """Count the commits after a run's source commit, or after its time if that commit is not on the branch."""
     by_time = len(list(takewhile(lambda commit: commit.time > run.time, commits)))
     ids = [commit.id for commit in commits]
     if run.source not in ids:
         return by_time
     by_source = ids.index(run.source)
-    # A rollback may follow a killed run, which `runs` lacks. It therefore also uses up every commit merged before it.
+    # A killed run is not recorded, and may have deployed any commit that was merged before a rollback. The rollback
+    # therefore uses up the comments of all those commits.
     return min(by_source, by_time) if run.is_override else by_source
 
 
 def _own_and_pending(
     comment: PlanComment, commits: Sequence[Commit], runs: Sequence[UnitRun]
 ) -> tuple[ShownUnit, ShownUnit]:
-    """Divide a comment's destructions. Once its base is deployed, a further replacement is the pull request's own."""
+    """Return a comment's own and pending destructions.
+
+    If the base has been deployed since the comment was written, its replacements are done. If the fresh plan replaces
+    the same resource again, the pull request is the cause, so the pending replacements count as its own.
+    """
     pending = comment.pending
     if pending is None:
         return comment.own, _NOTHING
     if not _is_base_deployed(pending, commits, runs):
         return comment.own, ShownUnit(resources=pending.resources)
     replaced = tuple(each for each in pending.resources if each.action is ResourceAction.REPLACE)
-    # A resource can be deleted a second time only if someone has restored it.
+    # Deletions stay pending, because a resource can be deleted a second time only if someone has restored it.
     deleted = tuple(each for each in pending.resources if each.action is ResourceAction.DELETE)
     return comment.own | ShownUnit(resources=replaced), ShownUnit(resources=deleted)
 
@@ -260,6 +268,7 @@ def _is_base_deployed(pending: PendingDestructions, commits: Sequence[Commit], r
     last_run = next((run for run in runs if not run.may_be_retried), None)
     if last_run is None or last_run.is_override:
         return False
+    # `pending.state` is the commit of nyl's state that the comment's plan read.
     ran_before_plan = pending.state in last_run.states
     if ran_before_plan:
         return False

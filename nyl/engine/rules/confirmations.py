@@ -7,6 +7,8 @@ report, and `confirmed_request` approves its digest for a second pass. `combined
 
 A pass also stops if it would undo a rollback that has paused the environment. The same question covers that.
 
+A report has a *section* for each environment, and a section has a *row* for each unit.
+
 `nyl teardown` has no passes. It asks once, about the units for which `may_be_torn_down` is true.
 """
 
@@ -48,7 +50,7 @@ class Question(Struct, frozen=True):
 
 def find_question(report: Report) -> Question | None:
     """Return the question that follows a pass, if there is one."""
-    # After a failure, another pass would also retry the failed unit.
+    # Ask only if units merely wait. After a failure, another pass would also retry the failed unit.
     if report.exit is not Exit.WAITING:
         return None
     plans = {address: row for address, row in _rows(report).items() if _awaits_answer(row)}
@@ -60,7 +62,7 @@ def find_question(report: Report) -> Question | None:
 
 
 def confirmed_request(request: ReconcileRequest, report: Report, question: Question) -> ReconcileRequest:
-    """Return the request for the next pass. It approves what was shown, and repeats no work of this one."""
+    """Return the request for the next pass. It approves what was shown, and repeats no finished work."""
     environments = [section.environment for section in report.environments]
     finished = _finished(report)
 
@@ -71,8 +73,9 @@ def confirmed_request(request: ReconcileRequest, report: Report, question: Quest
     resumed_pauses = request.confirmation.resumed if request.confirmation else frozenset()
     return replace(
         request,
-        # --reapply would run a unit again, and a unit that was torn down can no longer be named.
+        # --reapply would run a finished unit again.
         units=without_finished(request.units) if request.reapply else request.units,
+        # A unit that was torn down can no longer be named in an option.
         deletions=replace(request.deletions, teardown_of=without_finished(request.deletions.teardown_of)),
         approval=_confirmed_approvals(request.approval, report, question),
         confirmation=Confirmation(resumed=resumed_pauses.union(question.pauses.values())),
@@ -89,10 +92,7 @@ def combined_report(earlier: Report, later: Report) -> Report:
 
 
 def without_waiting_warnings(report: Report, question: Question) -> Report:
-    """Return the report to show above a question, without the warnings and errors that the answer may outdate.
-
-    Those are the ones about a pause, those that the question replaces, and all about the other unfinished units.
-    """
+    """Return the report to show above a question, without the warnings and errors that the answer may make obsolete."""
     other_unfinished = _rows(report).keys() - _finished(report) - question.plans.keys()
 
     def is_shown(diagnostic: Diagnostic) -> bool:
@@ -121,14 +121,14 @@ def may_be_torn_down(row: UnitReport) -> bool:
 def _awaits_answer(row: UnitReport) -> bool:
     if row.shown_digest is None:  # the report has no plan to show
         return False
-    # The digest would also waive the policy, which the question does not mention.
+    # Approving the digest would also override a failed policy, which the question does not mention.
     if any(result.fails(Enforcement.APPROVAL) for result in row.policies):
         return False
     if row.cause is Cause.DESTRUCTIVE:
-        # `when: destructive` also stops a script whose plan lists no resources. Such a plan may only update them, so it
-        # gets no question, and waits for --approve.
+        # `approval.when: destructive` also stops a script whose plan does not list its resources. That plan may contain
+        # only updates, so the person is not asked, and the unit waits for --approve.
         return bool(row.destructions) or any(change.is_destructive for change in row.resources or ())
-    # This is the cause if the `Confirmation` itself stopped the plan.
+    # With this cause, `confirm` in nyl.toml has stopped the plan in order to ask the person.
     return row.cause is Cause.UNCONFIRMED
 
 
@@ -137,7 +137,7 @@ def _is_pause_error(diagnostic: Diagnostic) -> bool:
 
 
 def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Question) -> ApprovalChoice:
-    """Add the shown digests, and drop the options that would approve more in a second pass than in the first."""
+    """Approve the shown plans by digest. Drop any --approve or --approve-all that would now cover unseen changes."""
     environments = [section.environment for section in report.environments]
     finished_or_confirmed = _finished(report) | question.plans.keys()
     awaiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
@@ -171,7 +171,7 @@ def _finished_work(section: EnvironmentReport) -> EnvironmentReport:
     unfinished = {row.unit for row in section.units} - {row.unit for row in rows}
 
     def still_applies(diagnostic: Diagnostic) -> bool:
-        # The later pass reports the pause again, unless it has ended it.
+        # If the environment is still paused, the later pass reports that again.
         if diagnostic.severity is Severity.ERROR or diagnostic.code is Code.ENVIRONMENT_PAUSED:
             return False
         return diagnostic.unit not in unfinished

@@ -4,10 +4,13 @@ If you edit one of a unit's files, its execution key no longer matches its recei
 does the same after a retryable failure, or an interrupted execution that is safe to repeat. After any other failure or
 interruption, the unit waits for `nyl recover`, even if a later commit changes its key.
 
-A unit with a current receipt can run again too. `decide_rerun` runs it after a dependency with `rerun: true`,
-`decide_rotation` for a rotated secret, and `permit` for --reapply, for drift or after `nyl exec`. `permit` also decides
-whether it needs an approval. `retests.py` runs it to repeat an outdated test. `engine/resolution/resolver.py` calls
-these rules in that order.
+`engine/resolution/resolver.py` calls these rules in order. Steps 2 to 5 can run a unit whose receipt is current:
+
+1. `decide` compares the key with the receipt, and handles failures and interruptions.
+2. `decide_rerun` runs the unit after a dependency with `rerun: true`.
+3. `decide_rotation` runs it for a rotated secret.
+4. `permit` runs it for --reapply, for drift or after `nyl exec`, and decides whether any execution needs an approval.
+5. `retests.py` runs it to repeat an outdated test.
 
 Two kinds of change do not run a unit:
 
@@ -16,8 +19,8 @@ Two kinds of change do not run a unit:
 * Marking a recorded output as sensitive does not rerun a unit that is unsafe to repeat; see `key_for_receipt`.
   `without_sensitive_values` removes the value from its receipt instead.
 
-"Repair" has two meanings. A *drift repair* runs a unit to undo its drift. A `Repair` records that a person changed a
-unit with `nyl exec`, which the fields `repair` and `repaired` refer to.
+"Repair" has two meanings. A *drift repair* runs a unit to undo its drift. The type `Repair` and the fields `repair` and
+`repaired` instead record that a person changed a unit manually with `nyl exec`.
 
 See docs/concepts/how-nyl-works.md, docs/guide/approvals.md and docs/operations/drift.md.
 """
@@ -81,7 +84,7 @@ class DecisionStatus(Enum):
 
 
 class Decision(Struct, frozen=True):
-    """A unit's status and the reason for it. `decide` sets the first two flags, and the later rules the others."""
+    """A unit's status and the reason for it."""
 
     status: DecisionStatus
     reason: str = ""
@@ -92,7 +95,7 @@ class Decision(Struct, frozen=True):
     drifted: bool = False
     """Whether the latest verification of the unit's receipt found drift.
 
-    It is cleared while the retry of a failed drift repair awaits approval, so that the unit is not `readable`.
+    It is false while the retry of a failed drift repair awaits approval, so that the unit is not `readable`.
     """
     repaired: bool = False
     """Whether the receipt is current but `nyl exec` has changed the unit since."""
@@ -101,7 +104,7 @@ class Decision(Struct, frozen=True):
     restores: bool = False
     """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
     unsafe: bool = False
-    """Whether a rerun may require approval, even if the unit is `safe`. Set only if it is current or `inspecting`."""
+    """For a current or `inspecting` unit, whether running it again may require an approval, for any reason."""
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
@@ -111,7 +114,7 @@ class Decision(Struct, frozen=True):
 
     @property
     def awaits_drift_repair(self) -> bool:
-        """Whether the unit's only work is a drift repair, which does not start."""
+        """Whether the unit's only work is a drift repair, and this run does not start that repair."""
         if self.forced or self.repaired:
             return False
         return self.drifted and self.status in (DecisionStatus.DRIFTED, DecisionStatus.AWAITING_APPROVAL)
@@ -138,10 +141,11 @@ class RunRules(Struct, frozen=True):
     reason: str = ""
     """The --reason for --reapply."""
     approved: Mapping[str, Consent] = {}
+    """The approvals from --approve, by unit."""
     local: bool = False
     """Whether this is a --local run, which requires approval for units that are unsafe to rerun."""
     repairs: bool = True
-    """Whether drifted units run. If false, they are reported as drifted with a current receipt."""
+    """Whether drifted units may run. If false, drift is only reported, whatever `drift_repair` says."""
     retries: bool = False
     """Whether failed and uncertain units run again without `nyl recover`, as in a preview environment."""
     retested: frozenset[str] | None = frozenset()
@@ -170,7 +174,7 @@ class Candidate(Struct, frozen=True):
     drift: str | None
     """A description of the unit's drift, if any."""
     keyed: bool = False
-    """Whether the receipt matches the current execution key, regardless of any condition."""
+    """Whether the receipt has the current execution key, even if a later execution has failed or is uncertain."""
     fresh: bool = False
     """Whether this run wrote the receipt, which satisfies --reapply."""
     policy: ApprovalPolicy | None = None
@@ -180,7 +184,7 @@ class Candidate(Struct, frozen=True):
     repair: Repair | None = None
     """The `nyl exec` repair since the last execution, if any."""
     review: ReviewDecision = ReviewDecision()
-    """The result of --plan, --no-destroy and similar options: a `stop`, or else a `limit` for the unit's plan."""
+    """The effect of --plan, --no-destroy and similar options. They `stop` the unit, or `limit` what it may change."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
 
@@ -206,8 +210,8 @@ def decide(
     uncertain unit, the driver's recovery `policy` decides: run it again (`CONVERGE`), let the driver inspect its
     effects first (`INSPECT`), or wait (`MANUAL`). `inspected` is the result of such an inspection.
 
-    `attempted` is whether an attempt has started since the receipt, which then no longer describes the resources.
-    With `retries`, no condition needs an operator.
+    `attempted` is whether an unsuccessful execution may have changed the resources since the receipt. With `retries`,
+    as in a preview, every failed or uncertain unit runs again. For `behavior_version`, see `outdated_reason`.
     """
     condition = observed.condition if observed else None
     receipt = observed.receipt if observed else None
@@ -220,7 +224,8 @@ def decide(
         return Decision(DecisionStatus.READY, Clauses(NO_RECEIPT))
     if receipt.execution_key != key:
         reason = outdated_reason(receipt, behavior_version)
-        # An inspection may have just recorded the receipt of an interrupted execution, which had other inputs.
+        # If an inspection found that an interrupted execution succeeded, the receipt is from that execution. The inputs
+        # have changed since, so the formerly uncertain unit runs again.
         was_uncertain = isinstance(inspected, Succeeded)
         return Decision(DecisionStatus.READY, reason, recovering=was_uncertain)
     # After the revert of a half-applied change, the key matches again, but the resources may not.
@@ -235,6 +240,7 @@ def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: b
         return False
     if observed.condition is None or observed.receipt is None:
         return False
+    # `unstarted` marks an execution that failed before its first effect.
     other_inputs_failed = observed.condition.unstarted and observed.condition.execution_key != key
     return other_inputs_failed and observed.receipt.execution_key == key
 
@@ -297,7 +303,8 @@ def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -
 def with_category(stop: Stop, category: str | None) -> Stop:
     """Mark the two Terraform failures after which a person must act before the retry.
 
-    After a rejected state, a retry would create the new resources again. After an unfinished action, it would skip it.
+    If the backend rejected the new state, a retry would create the new resources again. If an `action` block did not
+    finish, a retry would skip that action.
     """
     return replace(
         stop,
@@ -310,7 +317,6 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """Apply drift repair, --reapply and approval rules to a decision.
 
     For example, a current unit that has drifted becomes ready. If it is unsafe to rerun, it awaits approval instead.
-    `_permit_current` has the reasons for which a current unit runs, and `_need_of_approval` those for an approval.
     """
     decision = candidate.decision
     if candidate.current:
@@ -341,14 +347,14 @@ def forward_only_commit(
     receipt = observed.receipt if observed else None
     if recorded is None or receipt is None:
         return None
-    # If version 1 succeeded and version 3 failed, `source_commit` is 3, which would skip version 2 although it never
-    # ran. `previous_commit` is 1. It is stored only for forward-only units, so the checks below are not needed.
+    # Suppose that commit A succeeded, B never ran, and C failed. `source_commit` is then C, which would make a rollback
+    # skip B. The receipt's commit A is in `previous_commit`, which only forward-only units have.
     if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
     # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
     if not is_forward_only(spec) and not is_forward_only(recorded.spec):
         return None
-    # A driver's own field of this name predates the common one, and keeps its meaning.
+    # A driver may have defined `forwardOnly` before nyl did. The field then keeps the driver's meaning.
     if defines_field(driver, "forwardOnly"):
         return None
     return recorded.source_commit
@@ -396,7 +402,8 @@ def needs_retry(observed: ObservedUnit) -> bool:
 def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
     """Decide for a forward-only unit that a rollback skips. It never becomes ready.
 
-    A failure has no unreported effects, so the receipt stays readable. The condition remains for the next execution.
+    The unit counts as current even after a failed execution, whose effects are known, unlike an uncertain one's.
+    Consumers can therefore read its receipt. The failure stays recorded for its next execution.
     """
     if decision.inspecting or decision.status is DecisionStatus.UNCERTAIN:
         return decision
@@ -412,7 +419,7 @@ def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, 
 
 def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
     """Explain why a receipt's execution key no longer matches."""
-    # This number is part of every key, so a driver increases it to run all its units again.
+    # The behavior version is part of every key. A driver increases it to run all its units again.
     if receipt.behavior_version != behavior_version:
         return f"driver behavior version changed from {receipt.behavior_version} to {behavior_version}"
     return Clauses(INPUTS_CHANGED)
@@ -433,8 +440,8 @@ def key_for_receipt(
 ) -> str:
     """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
 
-    Stored keys include `sensitive`, so it cannot be left out of the key. Instead, this computes the keys that the spec
-    had before the marks were added. A unit that is safe to run again just runs.
+    Marking an output as `sensitive` changes the key, and stored keys prevent leaving the mark out of it. This therefore
+    tries the keys that the spec may have had before the marks were added. A unit that is safe to repeat just runs.
     """
     key = execution_key(driver, spec, inputs)
     if receipt is None or receipt.execution_key == key:
@@ -454,7 +461,7 @@ def key_for_receipt(
 def without_sensitive_values(
     desired: Mapping[str, DesiredUnit | None], observed: Mapping[str, ObservedUnit | None]
 ) -> dict[str, ObservedUnit]:
-    """Return new versions of the observed documents that store an output which `desired` declares as sensitive."""
+    """Remove the values of the outputs that `desired` marks as sensitive, and return only the changed documents."""
     cleaned = {}
     for name, document in desired.items():
         stored = observed.get(name)
@@ -496,7 +503,7 @@ def _decide_condition(
 def _retry_reason(condition: Condition, key: str | None) -> str:
     reason = f"the last execution failed and may be retried: {condition.reason}"
     if key is not None and key != condition.execution_key:
-        # The error is about other inputs, and would read as if the correction had failed too.
+        # The error is about earlier inputs. People get the second wording, or they would think that their fix failed.
         return Clauses(Phrase(reason, "its inputs changed after the last execution failed"))
     if condition.category == FailureCategory.POLICY:
         return Clauses(Phrase(reason, f"{condition.reason} in the last run"))
@@ -580,7 +587,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
         return _stopped(candidate, decision, stop)
     if approval_covers(subject, approval):
         return replace(decision, approval=approval)
-    # Only `when: destructive` gets here. The unit starts, and stops if its plan would destroy something.
+    # Only `when: destructive` lets a unit with a policy start unapproved. It stops if its plan would destroy something.
     if candidate.policy is not None:
         limit = replace(decision.limit or Permission(), destruction_needs_approval=True)
         return replace(decision, limit=limit)
@@ -614,7 +621,7 @@ def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision)
     # Other clones cannot see a --local run, so CI could repeat the execution.
     if rules.local and not candidate.current:
         return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
-    # No change to the unit asks for this execution, which could repeat a one-time script.
+    # The unit has not changed, and is unsafe to repeat. Running it could repeat a one-time script.
     retries_drift_repair = decision.drifted and not decision.recovering
     if candidate.current or retries_drift_repair:
         return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
