@@ -24,11 +24,12 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import RESOURCES
 from nyl.units.terraform.layouts.deployments import RootDeployment, question
 from nyl.units.terraform.layouts.inference import with_environment_names
-from nyl.units.terraform.layouts.names import PRODUCTION, is_same_environment, stages
+from nyl.units.terraform.layouts.names import PRODUCTION, is_same_environment
+from nyl.units.terraform.layouts.names import stages as well_known_names
 
 DEFAULT = "default"
 """The environment of the modules for which none is inferred."""
-_SELECTOR = {"discovered": "true"}
+_DISCOVERED_ONLY = {"discovered": "true"}
 
 
 def assign_environments(
@@ -41,22 +42,32 @@ def assign_environments(
 
     A deployment stays without an environment only if the repository has none to infer and `-e` is not given.
     """
-    deployments = with_environment_names(deployments, [*existing, *filter(None, [chosen])])
+    known_names = [*existing, chosen] if chosen else list(existing)
+    deployments = with_environment_names(deployments, known_names)
     inferred = {each.environment for each in deployments} - {None}
-    searched = {each.environment for each in deployments if is_searched(each.directory)} - {None}
-    renamed: dict[str | None, str] = {}
-    if chosen and len(searched) < 2:
-        # `-e main live/prod` names the only environment that was found, but `-e dev live/prod` must not.
-        is_alias = chosen not in inferred and not (stages(chosen) and stages(" ".join(map(str, searched))))
-        renamed = dict.fromkeys((None, *(searched if is_alias else ())), chosen)
-    return [
-        replace(each, environment=renamed[each.environment], evidence="")
-        if each.environment in renamed and is_searched(each.directory)
-        else _in_default(each)
-        if inferred and not each.environment
-        else replace(each, environment=each.environment or chosen)
-        for each in deployments
-    ]
+    inferred_in_search = {each.environment for each in deployments if is_searched(each.directory)} - {None}
+    overridden = _overridden_environments(chosen, inferred, inferred_in_search)
+    assigned: list[RootDeployment] = []
+    for each in deployments:
+        if each.environment in overridden and is_searched(each.directory):
+            assigned.append(replace(each, environment=chosen, evidence=""))
+        elif inferred and not each.environment:
+            assigned.append(_in_default(each))
+        else:
+            assigned.append(replace(each, environment=each.environment or chosen))
+    return assigned
+
+
+def _overridden_environments(
+    chosen: str | None, inferred: Collection[str | None], inferred_in_search: Collection[str | None]
+) -> set[str | None]:
+    if not chosen or len(inferred_in_search) > 1:
+        return set()
+    if chosen in inferred:
+        return {None}
+    if well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search):
+        return {None}
+    return {None, *inferred_in_search}
 
 
 def directory_for(workspace: Workspace, project: Project, what: Editable, names: Iterable[str]) -> str:
@@ -79,7 +90,7 @@ def new_environments(
     """Return the file of each environment that the project lacks. Raises NYL-ENVIRONMENT-UNKNOWN for a typo in `-e`."""
     project = workspace.worktree
     names = set(inferred)
-    if chosen and (not project.environments or _is_new_stage(chosen, project.environments)):
+    if chosen and (not project.environments or _is_well_known_and_new(chosen, project.environments)):
         names.add(chosen)
     elif not project.environments and not names:
         names.add(DEFAULT)
@@ -93,24 +104,25 @@ def new_environments(
     # A new environment must not start to deploy the units that were written for the existing ones.
     extended = workspace.project_of(EditedTree(workspace.worktree_files, *setup, *edits.values()))
     renderings = {name: extended.render_adding(extended.environments[name], Problems()) for name in edits}
-    return {
-        name: _environment_edit(directory, name, _SELECTOR) if rendering.units or rendering.broken else edits[name]
-        for name, rendering in renderings.items()
-    }
+    for name, rendering in renderings.items():
+        selects_existing_units = bool(rendering.units or rendering.broken)
+        if selects_existing_units:
+            edits[name] = _environment_edit(directory, name, _DISCOVERED_ONLY)
+    return edits
 
 
 def placement_in(project: Project, name: str | None) -> TargetEnvironments:
     """Place a unit in one environment, or else in the only one, or in all that select every unit."""
     environments = [project.environments[key] for key in sorted(project.environments)]
     if name is None and len(environments) > 1:
-        if unrestricted := [env for env in environments if env.selects({})]:
-            return TargetEnvironments(unrestricted, {})
+        if selecting_unlabelled := [env for env in environments if env.selects({})]:
+            return TargetEnvironments(selecting_unlabelled, labels={})
         message = "Every environment has a unitSelector, so none would select the generated units."
         raise NylError(
             Code.ENVIRONMENT_UNKNOWN, message, f"choose one with -e: {', '.join(sorted(project.environments))}"
         )
     (chosen,) = select_environments(project.environments, project.groups, Selection((name or environments[0].name,)))
-    return TargetEnvironments([chosen], chosen.match_labels, name)
+    return TargetEnvironments([chosen], labels=chosen.match_labels, restricted_to=name)
 
 
 def common_labels(placements: Sequence[TargetEnvironments]) -> Mapping[str, str] | None:
@@ -126,15 +138,15 @@ def _in_default(deployment: RootDeployment) -> RootDeployment:
         return placed
     directory = deployment.production_directory or "."
     assign = replace(command("discover", PRODUCTION, write=True), argument=shlex.quote(directory))
-    problem = question(
+    disabling_problem = question(
         f"Is {directory} production? Its path names no environment, so its units are in {DEFAULT}.",
         Sentence("if it is, delete the generated files, then run ", assign, " and ", command("discover", write=True)),
     )
-    return replace(placed, problems=(*placed.problems, problem))
+    return replace(placed, problems=(*placed.problems, disabling_problem))
 
 
-def _is_new_stage(name: str, existing: Iterable[str]) -> bool:
-    return bool(stages(name)) and not any(is_same_environment(name, other) for other in existing)
+def _is_well_known_and_new(name: str, existing: Iterable[str]) -> bool:
+    return bool(well_known_names(name)) and not any(is_same_environment(name, other) for other in existing)
 
 
 def _environment_edit(directory: str, name: str, selector: Mapping[str, str]) -> Edit:

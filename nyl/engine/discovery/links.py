@@ -44,8 +44,8 @@ def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[Stat
     """Locate the states of existing units. A unit that is enabled somewhere owns its state only there."""
     owners = []
     for unit in units:
-        root = TerragruntRoot if unit.spec.get("terragrunt") else RootModule
-        module = root(proposer.tree, unit.directory, PROGRAMS[unit.kind], unit.spec, proposer.project.folder)
+        module_class = TerragruntRoot if unit.spec.get("terragrunt") else RootModule
+        module = module_class(proposer.tree, unit.directory, PROGRAMS[unit.kind], unit.spec, proposer.project.folder)
         entries = (entry if isinstance(entry, Mapping) else {"unit": entry} for entry in unit.spec.get("dependsOn", ()))
         needs = tuple(f"{entry.get('environment', unit.environment)}/{entry['unit']}" for entry in entries)
         owners.append(
@@ -64,26 +64,39 @@ def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[Stat
 
 def link_units(proposals: Sequence[ProposedUnit], existing: Sequence[StateProducer]) -> list[ProposedUnit]:
     """Find the dependencies, and disable the units that share a state or depend on a disabled unit."""
-    owners: dict[str | None, list[StateProducer]] = defaultdict(list)
-    for owner in (*existing, *(proposed for unit in proposals for proposed in _owners_of(unit))):
-        for state in {owner.state, owner.backend_state} - {None}:
-            owners[state].append(owner)
+    owners = _owners_by_state(proposals, existing)
     graph = _Graph({str(owner): set(owner.needs) for owner in existing}, proposals)
     # The order that the repository declares comes first, so that it decides which dependency of a cycle is omitted.
-    units = [graph.with_order(with_reviews(unit, _shared_states(unit, owners, proposals))) for unit in proposals]
-    units = [graph.with_dependencies(unit, owners) for unit in units]
-    index = {node: position for position, unit in enumerate(units) for node in _nodes(unit)}
+    units: list[ProposedUnit] = []
+    for proposal in proposals:
+        reviewed = with_reviews(proposal, _shared_state_reviews(proposal, owners, proposals))
+        units.append(graph.with_declared_order(reviewed))
+    units = [graph.with_state_dependencies(unit, owners) for unit in units]
+    _disable_consumers(units, graph, existing)
+    return units
+
+
+def _owners_by_state(proposals: Sequence[ProposedUnit], existing: Sequence[StateProducer]) -> _Owners:
+    proposed = [owner for unit in proposals for owner in _owners_of(unit)]
+    owners: dict[str | None, list[StateProducer]] = defaultdict(list)
+    for owner in (*existing, *proposed):
+        for state in {owner.state, owner.backend_state} - {None}:
+            owners[state].append(owner)
+    return owners
+
+
+def _disable_consumers(units: list[ProposedUnit], graph: "_Graph", existing: Sequence[StateProducer]) -> None:
+    positions = {node: position for position, unit in enumerate(units) for node in _nodes(unit)}
     disabled = {str(owner) for owner in existing if not owner.enabled}
-    for node in dependency_order({node: graph.needs[node] for node in index}):
-        unit = units[index[node]]
+    for node in dependency_order({node: graph.needs[node] for node in positions}):
+        unit = units[positions[node]]
         blockers = sorted(_relative(blocker, node) for blocker in graph.needs[node] & disabled)
         if blockers and unit.is_selected:
             problem = f"Dependencies are disabled: {', '.join(blockers)}."
             unit = with_reviews(unit, [AdoptionProblem(problem, "review and enable them first", disables=True)])
-            units[index[node]] = unit
+            units[positions[node]] = unit
         if not unit.enabled:
             disabled.update(_nodes(unit))
-    return units
 
 
 class _Graph:
@@ -93,26 +106,28 @@ class _Graph:
         self.needs = {**existing, **{node: set[str]() for unit in proposals for node in _nodes(unit)}}
         self._unselected = {node for unit in proposals if not unit.is_selected for node in _nodes(unit)}
 
-    def with_order(self, unit: ProposedUnit) -> ProposedUnit:
+    def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
         accepted, reviews = self._add(unit, unit.after, is_declared_order=True)
         return replace(with_reviews(unit, reviews), after=accepted)
 
-    def with_dependencies(self, unit: ProposedUnit, owners: _Owners) -> ProposedUnit:
-        """Add the dependencies that hold in each of the unit's environments."""
+    def with_state_dependencies(self, unit: ProposedUnit, owners: _Owners) -> ProposedUnit:
         reviews = []
-        found: dict[str, set[str]] = defaultdict(set)
+        environments_by_producer: dict[str, set[str]] = defaultdict(set)
         for environment, states in unit.remote_states.items():
             for block, location, state in states:
                 candidates = owners.get(state, ())
-                local = [owner for owner in candidates if owner.environment == environment]
-                if len(producers := local or candidates) == 1:
-                    found[producers[0].unit if local else str(producers[0])].add(environment)
+                in_same_environment = [owner for owner in candidates if owner.environment == environment]
+                if len(in_same_environment) == 1:
+                    environments_by_producer[in_same_environment[0].unit].add(environment)
+                elif len(candidates) == 1:
+                    environments_by_producer[str(candidates[0])].add(environment)
                 else:
                     fix = "if a unit manages that state, add it to spec.dependsOn with rerun: true"
                     reviews.append(AdoptionProblem(f"{block} {_unmatched(state, candidates)}.", fix, location=location))
-        everywhere = [name for name in sorted(found.keys() - {unit.name}) if found[name] == set(unit.instances)]
-        accepted, omitted = self._add(unit, everywhere, is_declared_order=False)
-        return replace(with_reviews(unit, (*reviews, *omitted)), depends_on=accepted)
+        producers = sorted(environments_by_producer.keys() - {unit.name})
+        shared = [name for name in producers if environments_by_producer[name] == set(unit.instances)]
+        accepted, omission_reviews = self._add(unit, shared, is_declared_order=False)
+        return replace(with_reviews(unit, (*reviews, *omission_reviews)), depends_on=accepted)
 
     def _add(
         self, unit: ProposedUnit, producers: Iterable[str], *, is_declared_order: bool
@@ -124,9 +139,8 @@ class _Graph:
                 f"{env}/{unit.name}": producer if "/" in producer else f"{env}/{producer}" for env in unit.instances
             }
             needs = {**self.needs, **{node: self.needs[node] | {other} for node, other in edges.items()}}
-            cycle = [_relative(node, next(iter(edges))) for node in cycle_of(needs)] or cycle_of(_by_environment(needs))
+            cycle = _cycle_in(needs, edges)
             is_unknown = any(other not in needs for other in edges.values())
-            # A unit that -e or DIR leave out is not enabled, so only another such unit may depend on it.
             is_left_out = unit.is_selected and not self._unselected.isdisjoint(edges.values())
             if cycle:
                 problem = f"The dependency on {producer} was omitted to avoid the cycle {' → '.join(cycle)}."
@@ -140,6 +154,13 @@ class _Graph:
                 self.needs = needs
                 accepted.append(producer)
         return tuple(accepted), reviews
+
+
+def _cycle_in(needs: Mapping[str, set[str]], new_edges: Mapping[str, str]) -> Sequence[str]:
+    if cycle := cycle_of(needs):
+        consumer = next(iter(new_edges))
+        return [_relative(node, consumer) for node in cycle]
+    return cycle_of(_by_environment(needs))
 
 
 def _by_environment(needs: Mapping[str, set[str]]) -> dict[str, set[str]]:
@@ -159,15 +180,14 @@ def _relative(node: str, origin: str) -> str:
 
 
 def _owners_of(unit: ProposedUnit) -> list[StateProducer]:
-    # Placeholder names collide where the real workspaces do not, so they are not checked for conflicts.
-    guessed = unit.has_placeholder_workspace
+    has_placeholder = unit.has_placeholder_workspace
     return [
         StateProducer(
             environment,
             unit.name,
             root.state,
-            enabled=not guessed,
-            is_placeholder=guessed,
+            enabled=not has_placeholder,
+            is_placeholder=has_placeholder,
             backend_state=root.backend_state,
         )
         for environment, root in unit.instances.items()
@@ -184,9 +204,15 @@ def _unmatched(state: str | None, candidates: Sequence[StateProducer]) -> str:
     return "reads a state that matches no unit's backend and workspace"
 
 
-def _shared_states(unit: ProposedUnit, owners: _Owners, proposals: Sequence[ProposedUnit]) -> Iterator[AdoptionProblem]:
+def _shared_state_reviews(
+    unit: ProposedUnit, owners: _Owners, proposals: Sequence[ProposedUnit]
+) -> Iterator[AdoptionProblem]:
     for own in _owners_of(unit):
-        sharing = _state_writers(unit, own.state, owners, proposals)
+        if own.state is None:
+            sharing = _owners_with_same_settings(unit, proposals)
+        else:
+            # Placeholder names collide where the real workspaces do not, so they are not checked for conflicts.
+            sharing = [owner for owner in owners.get(own.state, ()) if not owner.is_placeholder]
         environments = [owner.environment for owner in sharing]
         if len({owner.unit for owner in sharing}) > 1:
             fix = "give each unit its own spec.backend or spec.workspace, or enable only one of them"
@@ -196,19 +222,18 @@ def _shared_states(unit: ProposedUnit, owners: _Owners, proposals: Sequence[Prop
             yield AdoptionProblem(f"Environments {', '.join(environments)} would share one state.", fix, disables=True)
 
 
-def _state_writers(
-    unit: ProposedUnit, state: str | None, owners: _Owners, proposals: Sequence[ProposedUnit]
-) -> list[StateProducer]:
-    """Return the units that would write one of a unit's states. `state` is None if its location is unknown."""
-    if state is not None:
-        return [owner for owner in owners.get(state, ()) if not owner.is_placeholder]
+def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedUnit]) -> list[StateProducer]:
     if not unit.enabled:
         return []
-    # The same settings select the same state, wherever it is. Other units with a known location are compared above.
-    alike = (other for other in proposals if _state_settings(other) == _state_settings(unit))
-    writers = [owner for other in alike for owner in _owners_of(other) if other is unit or owner.state is None]
+    sharing: list[StateProducer] = []
+    for other in proposals:
+        if other is unit:
+            sharing += _owners_of(unit)
+        elif _state_settings(other) == _state_settings(unit):
+            sharing += [owner for owner in _owners_of(other) if owner.state is None]
     # The unit itself is listed once for each of its environments, which alone does not show a conflict.
-    return writers if len(writers) > len(unit.instances) else []
+    has_other_owners = len(sharing) > len(unit.instances)
+    return sharing if has_other_owners else []
 
 
 def _state_settings(unit: ProposedUnit) -> list[object]:

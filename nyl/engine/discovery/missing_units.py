@@ -1,6 +1,6 @@
 """Report the directories that a driver could deploy, but that no unit declares."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import PurePosixPath
@@ -17,6 +17,7 @@ from nyl.project.units import RenderedUnit, UnitDocument
 from nyl.units.source_tree import SourceTree
 
 _LEAVE_OUT = "to leave a directory out, set `enabled: false` in its unit"
+_Search = Callable[[SourceTree, Callable[[str], bool]], Mapping[str, Location]]
 
 
 def missing_unit_warnings(
@@ -32,30 +33,29 @@ def undeclared_directories(
     workspace: Workspace, project: Project, tree: SourceTree, units: Iterable[RenderedUnit]
 ) -> dict[str, Location]:
     """Return the directories that the drivers of `units` could deploy, and that have no unit, even a disabled one."""
-    searches = {}
+    unit_by_search: dict[_Search, RenderedUnit] = {}
     for unit in units:
         analysis = source_analysis(unit, workspace.driver_of(unit))
         if analysis is not None and analysis.undeclared is not None:
-            searches[analysis.undeclared] = unit
+            unit_by_search[analysis.undeclared] = unit
     sources = AnalyzedSources(project, tree, workspace.driver_of, workspace)
-    remaining = _usual_directories(workspace, sources)
-    declared: set[str] = set()
+    # Most projects declare every directory in their first environment, so the others are rendered on demand.
+    unread = _declared_directories(workspace, sources)
+    read_so_far: set[str] = set()
 
     def lacks_unit(directory: str) -> bool:
-        # Most projects declare every directory in their first environment, so the others are rendered on demand.
-        while directory not in declared:
-            found = next(remaining, None)
-            if found is None:
+        while directory not in read_so_far:
+            declared = next(unread, None)
+            if declared is None:
                 return not is_in_other_project(project, tree, directory)
-            declared.add(found)
+            read_so_far.add(declared)
         return False
 
     missing: dict[str, Location] = {}
-    for search, unit in searches.items():
-        missing.update(call_driver_hook(unit, "the undeclared neighbours", partial(search, tree, lacks_unit)))
+    for search, unit in unit_by_search.items():
+        missing.update(call_driver_hook(unit, what="the undeclared neighbours", ask=partial(search, tree, lacks_unit)))
     if missing:
-        # A unit may have another directory where it is disabled. Rendering those specs is slow, so it comes last.
-        for directory in _all_directories(workspace, sources, project.units):
+        for directory in _directories_even_if_disabled(workspace, sources, project.units):
             missing.pop(directory, None)
     return missing
 
@@ -70,22 +70,23 @@ def _warning(missing: Mapping[str, Location], *, can_discover: bool) -> Diagnost
     return Diagnostic(Code.UNIT_MISSING, message, fix, Severity.WARNING, location=missing[min(missing)])
 
 
-def _usual_directories(workspace: Workspace, sources: AnalyzedSources) -> Iterator[str]:
+def _declared_directories(workspace: Workspace, sources: AnalyzedSources) -> Iterator[str]:
     """Yield the directories of the enabled units, and then those of the units that are not enabled anywhere."""
     project = sources.project
     enabled = set()
     for environment in project.environments.values():
-        for unit in project.render_adding(environment, Problems()).units.values():
+        ignored_errors = Problems()
+        for unit in project.render_adding(environment, ignored_errors).units.values():
             enabled.add(unit.location)
             if (directory := sources.directory(unit)) is not None:
                 yield directory
-    yield from _all_directories(workspace, sources, (each for each in project.units if each.location not in enabled))
+    never_enabled = (each for each in project.units if each.location not in enabled)
+    yield from _directories_even_if_disabled(workspace, sources, never_enabled)
 
 
-def _all_directories(
+def _directories_even_if_disabled(
     workspace: Workspace, sources: AnalyzedSources, documents: Iterable[UnitDocument]
 ) -> Iterator[str]:
-    """Yield the directories of some units. A disabled or unselected one counts, because someone chose to omit it."""
     project = sources.project
     for document in documents:
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]

@@ -5,7 +5,7 @@ The lists are only printed. The user chooses each one's environment, because eve
 
 import textwrap
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
 
@@ -15,7 +15,7 @@ from nyl.engine.discovery.job_variables import JobVariable
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.discovery import AdoptionProblem
 
-_SETTINGS = {"secrets": "secrets", "vars": "variables"}
+_KEY_BY_CONTEXT = {"secrets": "secrets", "vars": "variables"}
 """The key in [github] for each of GitHub's contexts."""
 _FIX = (
     "for each job that nyl replaces, paste its list under [github.environments.NAME] in nyl.toml, or under [github] if "
@@ -32,24 +32,31 @@ _REPRINT_NOTE = "To print the lists again after --write, move the units' files o
 def secret_lists(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator[AdoptionProblem]:
     """Yield one warning that contains each distinct list, if a job reads any of the variables from GitHub."""
     ordered = sorted(dict.fromkeys(variables), key=attrgetter("location"))
-    lists: dict[str, list[str]] = {}
-    has_environments = False
+    headings_by_toml: dict[str, list[str]] = {}
+    uses_github_environment = False
     for file, in_file in groupby(ordered, attrgetter("location.file")):
         workflow = _parse(tree.read(file) or b"")
-        names = {job: name for name, job in _fields(workflow, "jobs").items()}
+        name_by_job = {job: name for name, job in _fields(workflow, "jobs").items()}
         parameters = {name.lower() for name in _fields(workflow, "on", "workflow_call", "secrets")}
-        for job, group in _split(list(in_file), list(names)):
-            if settings := "".join(_settings(group, parameters)):
-                description = _describe(names[job], job) if job else ""
-                lists.setdefault(settings, []).append(f"{group[0].location}{description}")
-                has_environments |= "environment" in _fields(job)
-    text = ""
-    for settings, headings in lists.items():
-        text += "".join(f"\n# {' '.join(heading.split())}" for heading in dict.fromkeys(headings)) + settings
-    if text:
-        notes = [_ENVIRONMENT_NOTE] if has_environments else []
+        for job, group in _groups(list(in_file), parts=list(name_by_job.keys())):
+            if toml := "".join(_toml_lists(group, parameters)):
+                description = _describe(name_by_job[job], job) if job else ""
+                headings_by_toml.setdefault(toml, []).append(f"{group[0].location}{description}")
+                uses_github_environment |= "environment" in _fields(job)
+    if text := _with_headings(headings_by_toml):
+        notes = [_ENVIRONMENT_NOTE] if uses_github_environment else []
         problem = f"nyl's jobs lack these values from GitHub:{textwrap.indent(text, '  ')}"
         yield AdoptionProblem("\n".join([problem, *notes, _REPRINT_NOTE]), _FIX)
+
+
+def _with_headings(headings_by_toml: Mapping[str, Sequence[str]]) -> str:
+    text = ""
+    for toml, headings in headings_by_toml.items():
+        for heading in dict.fromkeys(headings):
+            on_one_line = " ".join(heading.split())
+            text += f"\n# {on_one_line}"
+        text += toml
+    return text
 
 
 def _describe(name: str, job: yaml.Node) -> str:
@@ -59,19 +66,20 @@ def _describe(name: str, job: yaml.Node) -> str:
     return f", job {name}"
 
 
-def _split(
+def _groups(
     variables: Sequence[JobVariable], parts: Sequence[yaml.Node]
 ) -> Iterator[tuple[yaml.Node | None, list[JobVariable]]]:
-    """Yield each job or step in `parts` with its variables, followed by those that it inherits."""
-    by_part = {part: [each for each in variables if each.location.line in _lines(part)] for part in parts}
-    shared = [each for each in variables if not any(each in own for own in by_part.values())]
     if not parts:
-        yield from ((None, group) for group in _unambiguous(shared))
+        yield from ((None, group) for group in _unambiguous(variables))
+        return
+    by_part = {part: [each for each in variables if each.location.line in _lines(part)] for part in parts}
+    inherited = [each for each in variables if not any(each in own for own in by_part.values())]
     for part, own in by_part.items():
         overridden = {each.exported_name for each in own}
-        group = [*own, *(each for each in shared if each.exported_name not in overridden)]
-        if _conflicting(group):  # one job may deploy several environments
-            yield from ((part, in_step) for _, in_step in _split(group, _steps(part)))
+        group = [*own, *(each for each in inherited if each.exported_name not in overridden)]
+        if _conflicting(group):
+            for _step, step_group in _groups(group, parts=_steps(part)):
+                yield part, step_group
         else:
             yield part, group
 
@@ -118,10 +126,9 @@ def _lines(node: yaml.Node) -> range:
     return range(node.start_mark.line + 1, last + 1)
 
 
-def _settings(variables: Sequence[JobVariable], parameters: Collection[str]) -> Iterator[str]:
-    """Yield the settings of [github] that export the variables from their sources, each on a new line."""
+def _toml_lists(variables: Sequence[JobVariable], parameters: Collection[str]) -> Iterator[str]:
     sources = {each.exported_name: each.source for each in variables if each.source and each.is_listable}
-    for context, key in _SETTINGS.items():
+    for context, key in _KEY_BY_CONTEXT.items():
         entries = [
             f"  {_entry(name, source, parameters)}\n"
             for name, source in sorted(sources.items())

@@ -5,22 +5,25 @@ import re
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 from nyl.core.yaml.io import dump
-from nyl.engine.discovery.fallbacks import as_template, exceptions, fallback
+from nyl.engine.discovery.fallbacks import as_template, fallback
+from nyl.engine.discovery.fallbacks import exceptions as values_not_produced_by
 from nyl.engine.discovery.units import ProposedUnit, TargetEnvironments, address
 from nyl.project.resources import UNITS
 from nyl.units.terraform.discovery import AdoptionProblem
 
 _CONDITION = r'environment\.metadata\.name in (\["[a-z0-9-]+"(?:, "[a-z0-9-]+")*\])'
-_ENABLED = re.compile(rf"(?m)^  enabled: (?:'\{{\{{ \({_CONDITION}\) \| native \}}\}}'|\{{\{{ {_CONDITION} \}}\}})")
-"""The second form is from earlier releases."""
+_QUOTED_CONDITION = r"'\{\{ \(" + _CONDITION + r"\) \| native \}\}'"
+_BARE_CONDITION = r"\{\{ " + _CONDITION + r" \}\}"
+_ENABLED = re.compile(f"(?m)^  enabled: (?:{_QUOTED_CONDITION}|{_BARE_CONDITION})")
 _WORD = re.compile(r"(?:`[^`]*`|\S)+")
 """Text in backticks counts as one word, so that it can be pasted."""
 _COMMENT_WIDTH = 118
 _ANY_OTHER = "*"
 """Stands for the environments of the last branch."""
+_NO_FALLBACKS: Final = None
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
@@ -32,18 +35,28 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
     metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
     text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
-    specs = {next(iter(each.instances)): _spec(each) for each in units}
-    # An unrestricted unit has one spec, which is already meant for every environment.
-    text += fields_yaml(specs, "" if placement.restricted_to else None)
-    if placement.restricted_to is None:
-        return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
-    selected = {name: each.enabled for each in units if each.is_selected for name in each.instances}
-    if not any(selected.values()):
-        never = _native(f"false and {_is_in(list(selected))}")
-        return f"{text}  enabled: {never}  # Remove `false and` after the review.\n"
-    waiting = ", ".join(f'"{name}"' for name, enabled in selected.items() if not enabled)
+    specs = {_first_environment(each): _spec(each) for each in units}
+    text += fields_yaml(specs, parent="" if placement.restricted_to else _NO_FALLBACKS)
+    if placement.restricted_to is not None:
+        return text + _enabled_line(units)
+    return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
+
+
+def _enabled_line(units: Sequence[ProposedUnit]) -> str:
+    requested = [each for each in units if each.is_selected]
+    is_enabled_in = {environment: each.enabled for each in requested for environment in each.instances}
+    enabled = [name for name in is_enabled_in if is_enabled_in[name]]
+    disabled = [name for name in is_enabled_in if not is_enabled_in[name]]
+    if not enabled:
+        never = _native(f"false and {_is_in(disabled)}")
+        return f"  enabled: {never}  # Remove `false and` after the review.\n"
+    waiting = ", ".join(f'"{name}"' for name in disabled)
     comment = f"  # Add {waiting} after the review." if waiting else ""
-    return f"{text}  enabled: {_native(_is_in([name for name in selected if selected[name]]))}{comment}\n"
+    return f"  enabled: {_native(_is_in(enabled))}{comment}\n"
+
+
+def _first_environment(unit: ProposedUnit) -> str:
+    return next(iter(unit.instances))
 
 
 def enabled_environments(text: str) -> list[str] | None:
@@ -62,7 +75,7 @@ def _comments(units: Sequence[ProposedUnit]) -> Iterator[str]:
     affected: dict[AdoptionProblem, list[str]] = defaultdict(list)
     for unit in units:
         for review in unit.reviews:
-            affected[review].append(next(iter(unit.instances)))
+            affected[review].append(_first_environment(unit))
     for review, environments in affected.items():
         where = f" ({', '.join(environments)})" if len(environments) < len(units) else ""
         summary, *details = review.problem.splitlines()
@@ -88,7 +101,6 @@ def _printable(text: str) -> str:
 
 
 def _spec(unit: ProposedUnit) -> dict[str, Any]:
-    # Remote states and Terragrunt's dependencies are read from the source on every run.
     entries = list(map(_dependency, unit.after))
     spec = {field: value for field, value in unit.spec.items() if value is not None}
     return {**spec, **({"dependsOn": entries} if entries else {})}
@@ -101,18 +113,18 @@ def _dependency(producer: str) -> dict[str, Any]:
 
 def _field(field: str, values: Mapping[str, Any], parent: str | None) -> str:
     """Return a field as a constant, as a template of the environment's name, or with one branch for each value."""
-    if parent is not None and (template := fallback(parent + field, values)):
+    if parent is not None and (fallback_template := fallback(parent + field, values)):
         # Jinja does not render a placeholder inside a literal, so those values all keep their branch.
-        needs_literals = isinstance(template, str) and not all(map(_is_inline, values.values()))
-        conditional_values = values if needs_literals else exceptions(template, values)
-        return _branched_field(field, {**conditional_values, _ANY_OTHER: template}, None)
+        needs_literals = isinstance(fallback_template, str) and not all(map(_is_inline, values.values()))
+        own_branches = values if needs_literals else values_not_produced_by(fallback_template, values)
+        return _branched_field(field, {**own_branches, _ANY_OTHER: fallback_template}, _NO_FALLBACKS)
     first = next(iter(values.values()))
     if all(value == first for value in values.values()):
         return _lines(field, first)
-    for name, value in values.items():
-        template = as_template(value, name)
-        if not exceptions(template, values):
-            return _lines(field, template)
+    for environment, value in values.items():
+        with_name_placeholder = as_template(value, environment)
+        if not values_not_produced_by(with_name_placeholder, values):
+            return _lines(field, with_name_placeholder)
     return _branched_field(field, values, parent)
 
 
@@ -122,16 +134,17 @@ def _branched_field(field: str, values: Mapping[str, Any], parent: str | None) -
         return _lines(field, values[_ANY_OTHER])
     key = dump({field: 0}).removesuffix(" 0\n")
     if all(value and isinstance(value, Mapping) for value in values.values()):
-        nested = None if parent is None else f"{parent}{field}."
+        nested = _NO_FALLBACKS if parent is None else f"{parent}{field}."
         return f"{key}\n{fields_yaml(values, nested)}"
     if all(value and isinstance(value, list) for value in values.values()):
         items = {name: dump(value) for name, value in values.items()}
         return f"{key}\n" + _branches(items, "# {% ", " %}\n")
     if all(map(_is_inline, values.values())):
         return f"{key} {_template(_branches(values, '{% ', ' %}'))}\n"
-    *conditional, (last, _) = _grouped({name: _literal(value) for name, value in values.items()})
+    literals = {name: _literal(value) for name, value in values.items()}
+    *conditional, (else_literal, _) = _grouped(literals)
     choices = "".join(f"{literal} if {_is_in(names)} else " for literal, names in conditional)
-    return f"{key} {_native(choices + last)}\n"
+    return f"{key} {_native(choices + else_literal)}\n"
 
 
 def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], parent: str | None = "") -> str:

@@ -101,9 +101,9 @@ class ChangedFiles:
     def _input_files(self, unit: RenderedUnit, commit: str) -> _Files:
         driver = self.workspace.driver_of(unit)
         inputs = inputs_of(unit, driver)
-        sources = (MAIN, *(source.pointer for source in inputs.sources))
-        contents = dict.fromkeys(sources, self.workspace.content(commit))
-        checked = CheckedUnit(unit, driver, (), frozenset(), frozenset())
+        source_ids = (MAIN, *(source.pointer for source in inputs.sources))
+        contents = dict.fromkeys(source_ids, self.workspace.content(commit))
+        checked = CheckedUnit(unit, driver, references=(), needs=frozenset(), foreign=frozenset())
         selection = select_inputs(checked, inputs, contents, self._reader.tree)
         return {file.path: file.oid for source, file in selection.files if (source, file.path) not in selection.unused}
 
@@ -141,29 +141,20 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
 
     `stateless` are the environments without nyl's state, which have no teardowns. Raises the errors of both projects.
     """
-    removed_blocks = _removed_blocks(changes)
-    if not changes.deleted_modules and not removed_blocks:
+    removed_block_directories = _removed_block_directories(changes)
+    if not changes.deleted_modules and not removed_block_directories:
         return
     workspace = changes.workspace
     base = changes.base
-    commit = changes.commit
     project = workspace.project_at(base)
     before = list(_instances(workspace, AnalyzedSources.at(workspace, project, base)))
     tree = workspace.content(base).source_tree(workspace.objects, workspace.cache)
     roots = {each.directory for each in before}
     roots.update(undeclared_directories(workspace, project, tree, [each.unit for each in before]))
-    generated = set[str]()
-    for block in removed_blocks:
-        generated |= {root for root in roots if PurePosixPath(root).is_relative_to(block)} or {block}
+    generated = _generated_roots(removed_block_directories, roots)
     roots |= generated
     deleted = changes.deleted_modules | generated
-    after = _instances(workspace, AnalyzedSources.at(workspace, workspace.project_at(commit), commit))
-    remaining = set()
-    for each in after:
-        has_module = each.directory not in deleted and changes.has_directory(each.directory)
-        # Without its module, an enabled unit fails the plan.
-        if has_module or each.is_planned:
-            remaining.add((each.document.name, each.environment.name))
+    remaining = _remaining_units(changes, deleted)
     for each in before:
         has_teardown = each.is_planned and each.environment.name not in stateless
         if has_teardown or (each.document.name, each.environment.name) in remaining:
@@ -174,14 +165,33 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
 
 
+def _generated_roots(block_directories: Collection[str], known_roots: Collection[str]) -> set[str]:
+    generated = set[str]()
+    for directory in block_directories:
+        inside = {root for root in known_roots if PurePosixPath(root).is_relative_to(directory)}
+        generated |= inside or {directory}
+    return generated
+
+
+def _remaining_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
+    workspace = changes.workspace
+    project = workspace.project_at(changes.commit)
+    remaining = set[tuple[str, str]]()
+    for each in _instances(workspace, AnalyzedSources.at(workspace, project, changes.commit)):
+        has_module = each.directory not in deleted and changes.has_directory(each.directory)
+        if has_module or each.is_planned:
+            remaining.add((each.document.name, each.environment.name))
+    return remaining
+
+
 def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
     """Yield a warning for each changed stack file that has a block which no unit generates."""
     changed = _unplanned_stacks(project, changes)
     if not changed:
         return
-    units = _stack_units(project, changes.workspace, changes.commit)
+    blocks = _stack_blocks(project, changes.workspace, changes.commit)
     for path in sorted(changed):
-        missing = missing_stack_units(units, path, set(_generating_directories(instances, path, changes)))
+        missing = missing_stack_units(blocks, path, set(_generating_directories(instances, path, changes)))
         if missing:
             names = enumerated([f"`{each or '.'}`" for each in missing], _MAX_LISTED)
             message = f"This pull request changes `{path}`, but nyl does not plan {names}, which no unit generates."
@@ -199,30 +209,28 @@ def _generating_directories(instances: Sequence[_Instance], stack_file: str, cha
                 yield each.directory
 
 
-def _removed_blocks(changes: ChangedFiles) -> set[str]:
+def _removed_block_directories(changes: ChangedFiles) -> set[str]:
     """Return the directories that the stack files generate only before the pull request."""
     if not changes.named(STACK_FILE):
         return set()
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
     changed = _unplanned_stacks(project, changes)
-    after = [PurePosixPath(unit.directory) for unit in _stack_units(project, workspace, changes.commit)]
+    after = [PurePosixPath(block.directory) for block in _stack_blocks(project, workspace, changes.commit)]
     removed = set()
-    for unit in _stack_units(project, workspace, changes.base):
-        before = PurePosixPath(unit.directory)
-        # Either directory may be the parent that stands for an unknown path.
+    for block in _stack_blocks(project, workspace, changes.base):
+        before = PurePosixPath(block.directory)
         may_remain = any(each.is_relative_to(before) or before.is_relative_to(each) for each in after)
-        if changed.intersection(unit.stack_files) and not may_remain:
-            removed.add(unit.directory)
+        if changed.intersection(block.stack_files) and not may_remain:
+            removed.add(block.directory)
     return removed
 
 
-def _stack_units(project: Project, workspace: Workspace, commit: str) -> list[StackUnit]:
-    """Return the units of a commit's stack files, without those of other projects."""
+def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[StackUnit]:
     tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
     files = [path for path, _ in workspace.listing(commit).ending_with([STACK_FILE])]
-    units = stack_units(tree, files)
-    return [unit for unit in units if not is_in_other_project(project, tree, posixpath.dirname(unit.stack_files[0]))]
+    blocks = stack_units(tree, files)
+    return [each for each in blocks if not is_in_other_project(project, tree, posixpath.dirname(each.stack_files[0]))]
 
 
 def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
@@ -267,27 +275,31 @@ def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFile
 
     If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
     """
-    planned = [each for each in instances if each.is_planned]
+    enabled = [each for each in instances if each.is_planned]
     for instance in (each for each in instances if not each.is_planned):
         try:
             changed = changes.of_unit(instance.unit)
         except NylError:
             # A shared root often lacks the variable file for an environment that does not use it.
-            changed = set() if planned else changes.in_directory(instance.directory)
-        for other in planned:
+            changed = set() if enabled else changes.in_directory(instance.directory)
+        for other in enabled:
+            if not changed:
+                break
             with suppress(NylError):  # its plan reports the error
-                changed = changed and changed - changes.of_unit(other.unit)
+                changed -= changes.of_unit(other.unit)
         if changed:
             yield instance
 
 
-def _disabled_warnings(project: Project, group: Sequence[_Instance], planned: Collection[str]) -> Iterator[Diagnostic]:
+def _disabled_warnings(
+    project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
+) -> Iterator[Diagnostic]:
     """Yield the warning about one unit and directory, unless the plan of another environment has it."""
     first = group[0]
     document = first.document
     value = enabled_value(project.spec_text(document))
     names = intended_environments(value, first.directory, sorted(each.environment.name for each in group))
-    if all(_has_separate_plan(project, name, planned) for name in names):
+    if all(_has_separate_plan(project, name, planned_environments) for name in names):
         return
     edits = []
     if not first.is_selected:
@@ -301,9 +313,9 @@ def _disabled_warnings(project: Project, group: Sequence[_Instance], planned: Co
     yield _warning(first.directory, cause, fix, document.location)
 
 
-def _has_separate_plan(project: Project, environment: str, planned: Collection[str]) -> bool:
-    follows_branch = project.environments[environment].source == EnvironmentSource()
-    return project.config.github.separate_plans and follows_branch and environment not in planned
+def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
+    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()
+    return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
 
 
 def _undeclared_warning(directory: str, location: Location, *, can_discover: bool) -> Diagnostic:

@@ -183,7 +183,6 @@ def unknown_producer_error(
             f"otherwise declare unit {address.unit} with labels that match `spec.unitSelector` of {where}",
         )
         if owner is not None:
-            # A preview that selected the unit would also tear it down.
             fix = f"to use the unit of {owner}, add `environment: {owner}` to the reference"
     return NylError(
         Code.DEPENDENCY_UNKNOWN,
@@ -377,7 +376,11 @@ def cycle_of(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
 
 def _misspelt(value: object, path: tuple[str | int, ...] = ()) -> Iterator[tuple[str, str, str]]:
     """Yield the pointer, the written key and the intended key of each misspelt reference."""
-    entries = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
+    entries: Iterable[tuple[Any, Any]] = ()
+    if isinstance(value, dict):
+        entries = value.items()
+    elif isinstance(value, list):
+        entries = enumerate(value)
     for key, item in entries:
         if not isinstance(item, dict | list):
             continue
@@ -455,22 +458,22 @@ def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Refe
         raise _invalid(unit, pointer, "must have a list of names as `attestations`", "write `attestations: [<name>]`")
     if body.get("evidence", "published") not in ("published", "attested"):
         raise _invalid(unit, pointer, f"has the unknown evidence {body['evidence']!r}", "use `published` or `attested`")
-    unknown = set(body) - _FIELDS
+    has_unknown_fields = not _FIELDS.issuperset(body)
     all_strings = all(isinstance(value, str) for key, value in body.items() if key != "attestations")
-    complete = (
-        ("output" in body) != ("artifact" in body) and "unit" in body and not ("output" in body and "pointer" in body)
-    )
-    if unknown or not all_strings or not complete:
+    reads_output = "output" in body and "artifact" not in body and "pointer" not in body
+    reads_artifact = "artifact" in body and "output" not in body
+    is_complete = "unit" in body and (reads_output or reads_artifact)
+    if has_unknown_fields or not all_strings or not is_complete:
         raise _invalid(unit, pointer, f"is malformed: {dict(body)!r}", example)
     if not _is_pointer(body.get("pointer", "")):
         fix = "start the pointer with a slash, and write ~0 for a tilde and ~1 for a slash inside a key"
         raise _invalid(unit, pointer, f"has the invalid pointer {body['pointer']!r}", fix)
     return Reference(
-        pointer,
-        UnitAddress(body["unit"], body.get("environment")),
-        body.get("output"),
-        body.get("artifact"),
-        body.get("pointer", ""),
+        pointer=pointer,
+        producer=UnitAddress(body["unit"], body.get("environment")),
+        output=body.get("output"),
+        artifact=body.get("artifact"),
+        artifact_pointer=body.get("pointer", ""),
     )
 
 
@@ -487,7 +490,8 @@ def _parse_promotion(unit: RenderedUnit, pointer: str, written: Mapping[str, Any
     example = "write {fromPromotion: {path: <PromotionPath>, value: <name>}}"
     if len(written) != 1 or not isinstance(body, Mapping):
         raise _invalid(unit, pointer, "must have `fromPromotion` as its only key, with a mapping as its value", example)
-    for field in sorted(body.keys() & {"paths", "record"}):
+    if reserved := body.keys() & {"paths", "record"}:
+        field = min(reserved)
         raise NylError(
             Code.PROMOTE_UNSUPPORTED,
             f"Field `{field_path(pointer, 'spec')}.fromPromotion.{field}` of unit {unit.name} is reserved and "
@@ -496,7 +500,9 @@ def _parse_promotion(unit: RenderedUnit, pointer: str, written: Mapping[str, Any
             unit=unit.name,
             location=unit.location,
         )
-    if body.keys() - {"path"} != {"value"} or not all(isinstance(name, str) and name for name in body.values()):
+    has_valid_fields = set(body) in ({"value"}, {"path", "value"})
+    all_names = all(isinstance(name, str) and name for name in body.values())
+    if not has_valid_fields or not all_names:
         raise _invalid(unit, pointer, f"is malformed: {dict(body)!r}", example)
     return PromotionReference(pointer, body["value"], body.get("path", ""))
 

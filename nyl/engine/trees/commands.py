@@ -37,7 +37,9 @@ from nyl.kubernetes.declared.groups import render_groups
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
 from nyl.kubernetes.declared.targets import ClusterRoute, effective_target, select_target
 from nyl.kubernetes.inputs.reading import InputSource
-from nyl.kubernetes.inputs.sources import RESERVED, UNKNOWN, CarryFiles, carry_paths
+from nyl.kubernetes.inputs.sources import RESERVED as NON_PATH_PREFIX
+from nyl.kubernetes.inputs.sources import UNKNOWN as UNRESOLVED_UNIT_VALUES
+from nyl.kubernetes.inputs.sources import CarryFiles, carry_paths
 from nyl.kubernetes.model.differences import FileChangeKind, FileDifference
 from nyl.kubernetes.model.resources import DeploymentTarget, Publication
 from nyl.kubernetes.model.tree import RenderedTree
@@ -92,7 +94,7 @@ class TargetTrees:
         read = partial(open_publication, self.workspace, offline=offline)
         return list(find_neighbours(self.target.name, route, declarations, lambda: self.session, read))
 
-    def checked(self, tree: RenderedTree, update: TreeUpdate) -> CheckedUpdate:
+    def checked_against_neighbours(self, tree: RenderedTree, update: TreeUpdate) -> CheckedUpdate:
         """Check an update of the published tree against the other targets."""
         neighbours = self.neighbours(offline=self.request.options.offline)
         return checked_update(tree, self.publication.folder, self.session.declarations, update, neighbours)
@@ -180,7 +182,7 @@ def publish_tree(workspace: Workspace, request: PublishTreeRequest) -> Report:
         tree = trees.tree()
         update = published_update(tree, published)
         check_published_project(workspace, trees.target, published)
-        checked = trees.checked(tree, update)
+        checked = trees.checked_against_neighbours(tree, update)
         checked.update.check(force=request.force)
         _check_cancelled(workspace, PUBLISH)
         if not update.is_empty:
@@ -226,7 +228,9 @@ def list_inputs(workspace: Workspace, target: str | None, *, offline: bool = Fal
     """
     request = TreeRequest(target, RenderOptions(offline=offline))
     with _target_trees(workspace, request) as trees:
-        inputs = plan_target(trees.session, trees.target).inputs(lambda: trees.publication.folder, UNKNOWN)
+        inputs = plan_target(trees.session, trees.target).inputs(
+            lambda: trees.publication.folder, UNRESOLVED_UNIT_VALUES
+        )
     for warning in inputs.warnings:
         workspace.listener(warning)
     return [
@@ -254,7 +258,7 @@ def update_report(
     """Return the report of a tree that was written, published or checked."""
     changes = update.changes
     details = {
-        **_facts(tree),
+        **_tree_fields(tree),
         **fields,
         "added": list(changes.added),
         "changed": list(changes.changed),
@@ -283,13 +287,13 @@ def difference_report(
 ) -> Report:
     """Return the report of a comparison."""
     details = {
-        **_facts(tree),
+        **_tree_fields(tree),
         **fields,
         "differences": list(map(_difference_fields, differences)),
         "unchanged": len(tree.files) - sum(difference.kind is not FileChangeKind.REMOVED for difference in differences),
     }
     diagnostics = (*tree.warnings, *warnings)
-    return Report(ReportKind.OPERATION, (), diagnostics, DIFF, details, exit_hint)
+    return Report(ReportKind.OPERATION, diagnostics=diagnostics, operation=DIFF, details=details, exit_hint=exit_hint)
 
 
 def _difference_fields(difference: FileDifference) -> dict[str, object]:
@@ -345,8 +349,10 @@ def _check_sources(workspace: Workspace, folder: Path, tree: RenderedTree) -> No
     """Reject an output directory that contains the tree's sources, which discovery would then skip."""
     output = folder.resolve()
     root = workspace.root.resolve()
-    for path in tree.inputs if output.is_relative_to(root) else ():
-        if not path.startswith(RESERVED) and (root / path).is_relative_to(output):
+    if not output.is_relative_to(root):
+        return
+    for path in tree.inputs:
+        if not path.startswith(NON_PATH_PREFIX) and (root / path).is_relative_to(output):
             raise NylError(
                 Code.PATH_REFUSED,
                 f"Cannot write the tree to {folder}: the directory contains the source file {path}.",
@@ -388,7 +394,7 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
         warnings += removal_warnings(old_files, new_files)
         if neighbours := trees.neighbours(offline=True):
             warnings += departure_warnings(old_files, new_files, neighbours)
-    report = difference_report(new, differences, details, warnings, exit_hint=_exit(request, bool(differences)))
+    report = difference_report(new, differences, details, warnings, exit_hint=_diff_exit(request, bool(differences)))
     return _with_redacted_diffs(report, request, old_contents, new_contents)
 
 
@@ -424,14 +430,15 @@ def _with_redacted_diffs(
     return replace(report, redacted_diffs=diffs)
 
 
-def _exit(request: DiffTreeRequest, differs: bool) -> Exit:
+def _diff_exit(request: DiffTreeRequest, differs: bool) -> Exit:
     return Exit.WAITING if differs and request.detailed_exitcode else Exit.OK
 
 
 def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report:
     published = trees.publication.folder
     tree = trees.tree()
-    update = published_update(tree, published, published.index.owner if published.index else None)
+    owner = published.index.owner if published.index else None
+    update = published_update(tree, published, owner)
     changes = update.changes
     old = published.read_many((*changes.changed, *changes.removed))
     new = tree.contents.read_many(changes.written)
@@ -442,14 +449,14 @@ def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report
         "edited": [edit.path for edit in changes.edits],
         "indexChanged": update.writes_index,
     }
-    exit_hint = _exit(request, not update.is_empty)
-    checked = trees.checked(tree, update)
-    warnings = [*as_warnings(_refusals(trees, checked.update)), *checked.warnings]
+    exit_hint = _diff_exit(request, not update.is_empty)
+    checked = trees.checked_against_neighbours(tree, update)
+    warnings = [*as_warnings(_errors_of_publishing(trees, checked.update)), *checked.warnings]
     report = difference_report(tree, unredacted_differences(old, new), details, warnings, exit_hint=exit_hint)
     return _with_redacted_diffs(report, request, old, new)
 
 
-def _refusals(trees: TargetTrees, update: TreeUpdate) -> tuple[Diagnostic, ...]:
+def _errors_of_publishing(trees: TargetTrees, update: TreeUpdate) -> tuple[Diagnostic, ...]:
     try:
         offline = trees.request.options.offline
         check_published_project(trees.workspace, trees.target, trees.publication.folder, offline=offline)
@@ -484,7 +491,7 @@ def _url(publication: Publication, own_url: str) -> str:
     return publication.repository.url if publication.repository else shared_url(own_url)
 
 
-def _facts(tree: RenderedTree) -> dict[str, Any]:
+def _tree_fields(tree: RenderedTree) -> dict[str, Any]:
     return {
         "target": tree.target.name,
         "cluster": tree.cluster.name,

@@ -23,9 +23,9 @@ from nyl.kubernetes.adoption.applications import (
     read_applications,
 )
 from nyl.kubernetes.adoption.conversion import Conversion, ConversionOutcome, convert
-from nyl.kubernetes.adoption.drafts import ReviewNote
+from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.adoption.sources import selects
-from nyl.kubernetes.adoption.trial import OverlaidTree, yaml_files
+from nyl.kubernetes.adoption.trial import OverlaidTree, TrialRendering, yaml_files
 from nyl.kubernetes.declared.groups import OWN_FOLDER
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
 from nyl.kubernetes.rendering.plan import excluded_source_directories
@@ -53,16 +53,23 @@ class DiscoveredApplications(Struct, frozen=True):
     warnings: tuple[Diagnostic, ...] = ()
 
 
+class _Problem(Struct, frozen=True):
+    code: Code
+    message: str
+    fix: str
+
+
 def discover_applications(workspace: Workspace, request: ApplicationsRequest) -> DiscoveredApplications:
     """Convert Applications in memory. Raises NylError for an invalid input or project."""
-    session = worktree_session(workspace, RenderOptions(offline=request.offline), open_carry_files(workspace))
+    untracked_inputs = open_carry_files(workspace)
+    session = worktree_session(workspace, RenderOptions(offline=request.offline), untracked_inputs)
     try:
         documents = _documents(workspace, session, request)
         if not documents:
             return DiscoveredApplications()
-        known = tree_problems(session.project, workspace.repository, session.tree)
-        first_error = partial(_first_error, workspace, session, known)
-        conversion = convert(session, documents, _committed_text(workspace), request.target, first_error)
+        existing_problems = tree_problems(session.project, workspace.repository, session.tree)
+        first_new_error = partial(_first_new_error, workspace, session, existing_problems)
+        conversion = convert(session, documents, _committed_text(workspace), request.target, first_new_error)
         warnings = (*_application_warnings(conversion.outcomes), *_project_warnings(conversion, request))
     finally:
         session.close()
@@ -96,10 +103,9 @@ def _committed_text(workspace: Workspace) -> str:
     return b"\n".join(files.values()).decode(errors="replace")
 
 
-def _first_error(
-    workspace: Workspace, session: RenderSession, known: Collection[Diagnostic], files: Mapping[str, bytes]
+def _first_new_error(
+    workspace: Workspace, session: RenderSession, existing: Collection[Diagnostic], files: Mapping[str, bytes]
 ) -> Diagnostic | None:
-    """Return an error from creating the files or from validating the project with them, other than a `known` one."""
     tree = OverlaidTree(session.tree, files)
     try:
         for path in files:
@@ -107,14 +113,21 @@ def _first_error(
         problems = tree_problems(workspace.project_of(tree), workspace.repository, tree)
     except NylError as error:
         return error.diagnostic
-    return next((each for each in problems if each.severity is Severity.ERROR and each not in known), None)
+    return next((each for each in problems if each.severity is Severity.ERROR and each not in existing), None)
 
 
 def _describe(outcome: ConversionOutcome) -> dict[str, Any]:
     draft = outcome.draft
     problem = outcome.problem
-    status = ("converted" if draft.enabled else "disabled") if draft else "skipped" if problem else "covered"
-    reviews = draft.reviews if draft else [ReviewNote(problem.message, problem.fix, True)] if problem else []
+    reviews: Sequence[ReviewNote] = ()
+    if draft:
+        status = "converted" if draft.enabled else "disabled"
+        reviews = draft.reviews
+    elif problem:
+        status = "skipped"
+        reviews = [ReviewNote(problem.message, problem.fix, disables=True)]
+    else:
+        status = "covered"
     return {
         "name": outcome.document.name,
         "status": status,
@@ -126,57 +139,78 @@ def _describe(outcome: ConversionOutcome) -> dict[str, Any]:
 
 def _application_warnings(outcomes: Sequence[ConversionOutcome]) -> Iterator[Diagnostic]:
     """Yield one warning per distinct problem, with the Applications that have it."""
-    problems: dict[tuple[Code, str, str], list[tuple[str, Location]]] = {}
+    names_by_problem: dict[_Problem, list[str]] = {}
+    first_locations: dict[_Problem, Location] = {}
     for outcome in outcomes:
-        name = outcome.document.name
-        draft = outcome.draft
-        if outcome.problem is not None:
-            key = (Code.APPLICATION_SKIPPED, outcome.problem.message, outcome.problem.fix)
-            problems.setdefault(key, []).append((name or outcome.document.location.file, outcome.document.location))
-        for review in draft.reviews if draft else ():
-            message = review.problem + (" The Release is disabled." if review.disables else "")
-            location = Location(draft.file if draft else "")
-            fix = review.fix
-            if draft and review.disables:
-                fix += f"; then remove the Release from `source.exclude` in {draft.directory}/{OWN_FOLDER}.yaml"
-            problems.setdefault((Code.APPLICATION_REVIEW, message, fix), []).append((name, location))
-    for (code, message, fix), subjects in problems.items():
-        names = enumerated(dict.fromkeys(name for name, _ in subjects), _MAX_LISTED)
-        heading = f"Skipped {names}" if code is Code.APPLICATION_SKIPPED else f"Review {names}"
-        yield Diagnostic(code, f"{heading}. {message}", fix, Severity.WARNING, location=subjects[0][1])
+        for problem, name, location in _problems_of(outcome):
+            names_by_problem.setdefault(problem, []).append(name)
+            first_locations.setdefault(problem, location)
+    for problem, location in first_locations.items():
+        names = enumerated(dict.fromkeys(names_by_problem[problem]), _MAX_LISTED)
+        heading = f"Skipped {names}" if problem.code is Code.APPLICATION_SKIPPED else f"Review {names}"
+        message = f"{heading}. {problem.message}"
+        yield Diagnostic(problem.code, message, problem.fix, Severity.WARNING, location=location)
+
+
+def _problems_of(outcome: ConversionOutcome) -> Iterator[tuple[_Problem, str, Location]]:
+    document = outcome.document
+    if outcome.problem is not None:
+        skipped = _Problem(Code.APPLICATION_SKIPPED, outcome.problem.message, outcome.problem.fix)
+        yield skipped, document.name or document.location.file, document.location
+    draft = outcome.draft
+    if not draft:
+        return
+    for review in draft.reviews:
+        message = review.problem
+        fix = review.fix
+        if review.disables:
+            message += " The Release is disabled."
+            fix += f"; then remove the Release from `source.exclude` in {draft.directory}/{OWN_FOLDER}.yaml"
+        yield _Problem(Code.APPLICATION_REVIEW, message, fix), document.name, Location(draft.file)
 
 
 def _project_warnings(conversion: Conversion, request: ApplicationsRequest) -> Iterator[Diagnostic]:
     """Yield the assumptions and risks that concern the whole conversion."""
     if not conversion.files:
         return
-    trial = conversion.trial
     converted = [(item.draft, item.target) for item in conversion.outcomes if item.draft and item.target]
-    if trial.assumed_url:
-        message = f"Assuming that {trial.assumed_url} is this repository, because its paths exist here."
-        yield _review(message, "if it is another repository, run `nyl discover` in a clone of that one")
-    for url in {source.url for draft, _ in converted for source in draft.application.sources}:
-        if trial.is_own(url) and not trial.assumed_url and not url.startswith("https:") and shared_url(url) != url:
-            message = f"Argo CD reads {url}, but the generated Applications read {shared_url(url)}."
-            fix = "allow that URL in Argo CD's credentials and projects, or set the target's `publication.repository`"
-            yield _review(message, fix)
+    drafts = [draft for draft, _ in converted]
+    yield from _url_warnings(conversion.trial, drafts)
     for draft, target in converted:
         has_chart = any(document["kind"] == "HelmChart" for document in draft.documents)
-        if has_chart and not (target.existing and target.existing.cluster.kube_version):
-            cluster = target.existing.cluster.name if target.existing else target.name
+        declared = target.existing
+        if has_chart and not (declared and declared.cluster.kube_version):
+            cluster = declared.cluster.name if declared else target.name
             message = f"The Cluster {cluster} has no Kubernetes version or APIs, so its charts may render differently."
             yield _review(message, f"run `nyl update cluster {cluster}` before you publish")
-    copied = [draft.name for draft, _ in converted if request.export and _has_inline_values(draft.application.sources)]
-    if copied:
-        message = f"Inline values of {enumerated(copied, _MAX_LISTED)} were copied from the input."
-        yield _review(message, "check the new files for secrets with unusual names before you commit them")
-    yield from _synced_files(conversion)
-    if updaters := image_updater_files(yaml_files(trial.session.tree)):
+    if request.export:
+        yield from _inline_value_warnings(drafts)
+    yield from _sync_warnings(conversion)
+    if updaters := image_updater_files(yaml_files(conversion.trial.session.tree)):
         message = (
             f"The ImageUpdater in {enumerated(updaters, _MAX_LISTED)} will stop updating an Application when you "
             "switch it, because Argo CD Image Updater cannot change a rendered tree."
         )
         yield _review(message, "write the deployed images into the Release, and update them from CI or with Renovate")
+
+
+def _url_warnings(trial: TrialRendering, drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
+    if trial.assumed_url:
+        message = f"Assuming that {trial.assumed_url} is this repository, because its paths exist here."
+        yield _review(message, "if it is another repository, run `nyl discover` in a clone of that one")
+    for url in {source.url for draft in drafts for source in draft.application.sources}:
+        if not trial.is_own(url) or trial.assumed_url or url.startswith("https:"):
+            continue
+        if shared_url(url) != url:
+            message = f"Argo CD reads {url}, but the generated Applications read {shared_url(url)}."
+            fix = "allow that URL in Argo CD's credentials and projects, or set the target's `publication.repository`"
+            yield _review(message, fix)
+
+
+def _inline_value_warnings(drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
+    if copied := [draft.name for draft in drafts if _has_inline_values(draft.application.sources)]:
+        message = f"Inline values of {enumerated(copied, _MAX_LISTED)} were copied from the input."
+        yield _review(message, "check the new files for secrets with unusual names before you commit them")
 
 
 def _has_inline_values(sources: Sequence[DeclaredApplicationSource]) -> bool:
@@ -187,7 +221,7 @@ def _has_inline_values(sources: Sequence[DeclaredApplicationSource]) -> bool:
     )
 
 
-def _synced_files(conversion: Conversion) -> Iterator[Diagnostic]:
+def _sync_warnings(conversion: Conversion) -> Iterator[Diagnostic]:
     """Warn about live Applications that would try to apply the new files."""
     for application in conversion.trial.applications:
         for source in application.sources:

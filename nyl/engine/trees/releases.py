@@ -34,6 +34,7 @@ from nyl.kubernetes.direct.release import (
 from nyl.kubernetes.inputs.resolution import read_overrides
 from nyl.kubernetes.inputs.sources import PublicationState
 from nyl.kubernetes.model.manifests import ObjectIdentity
+from nyl.kubernetes.model.resources import DeploymentTarget
 from nyl.project.files.trees import CommitTree, WorktreeTree
 
 RENDER = "render"
@@ -63,7 +64,13 @@ class _Rendering(Struct, frozen=True):
             "objects": [str(obj.identity) for obj in self.objects],
             **extra,
         }
-        return Report(ReportKind.OPERATION, (), (*self.warnings, *more), operation, details, exit_hint)
+        return Report(
+            ReportKind.OPERATION,
+            diagnostics=(*self.warnings, *more),
+            operation=operation,
+            details=details,
+            exit_hint=exit_hint,
+        )
 
 
 def render(workspace: Workspace, request: ReleaseRequest) -> Report:
@@ -82,8 +89,8 @@ def diff(workspace: Workspace, request: ReleaseRequest, *, detailed_exitcode: bo
     """
     command = _ClusterCommand(workspace, request, KubectlVerb.DIFF)
     differs = False
-    with command.reporting_failure():
-        objects, _ = command.connect()
+    with command.keeping_failure_for_report():
+        objects, _ = command.read_cluster()
         differs = diff_objects(command.cluster, objects)
     return command.report({"differs": differs}, Exit.WAITING if differs and detailed_exitcode else Exit.OK)
 
@@ -97,9 +104,9 @@ def apply(
     """
     command = _ClusterCommand(workspace, request, KubectlVerb.APPLY)
     applier = Applier(command.cluster, lambda text: workspace.progress(None, text), force_conflicts, hook_timeout)
-    with command.reporting_failure():
-        objects, inventory = command.connect()
-        with command.reporting_failure():  # The objects of a partial apply must be recorded too.
+    with command.keeping_failure_for_report():
+        objects, inventory = command.read_cluster()
+        with command.keeping_failure_for_report():  # The objects of a partial apply must be recorded too.
             applier.apply(objects)
         inventory.save()
     return command.report({})
@@ -113,8 +120,8 @@ def release_source(workspace: Workspace, session: RenderSession, file: Path, all
             Code.RELEASE_MISSING, f"{file} does not exist or is not a file.", "specify a file that contains a Release"
         )
     root = workspace.root.resolve()
-    checkout = next((parent for parent in path.parents if parent == root or (parent / ".git").exists()), None)
-    if checkout == root:
+    nearest_checkout = next((parent for parent in path.parents if parent == root or (parent / ".git").exists()), None)
+    if nearest_checkout == root:
         return project_source(session, path.relative_to(root).as_posix(), allow_plain)
     return _external_source(workspace, path, allow_plain)
 
@@ -128,18 +135,20 @@ def _external_source(workspace: Workspace, path: Path, allow_plain: bool) -> Dir
         raise NylError(Code.RELEASE_MISSING, message, "specify a file in a working tree")
     reader = ObjectReader(repository)
     head = reader.resolve("HEAD")
-    base = CommitTree(reader, head, "") if head else None
-    tree = WorktreeTree(repository.root, base, worktree_changes(repository), "")
+    base = CommitTree(reader, head, project_folder="") if head else None
+    tree = WorktreeTree(repository.root, base, worktree_changes(repository), project_folder="")
     return checkout_source(tree, path.relative_to(repository.root.resolve()).as_posix(), allow_plain)
 
 
 def _render_objects(workspace: Workspace, request: ReleaseRequest, allow_plain: bool = False) -> _Rendering:
     choice = InputChoice(_overrides(request), request.group, request.defaults_only)
-    with closing(worktree_session(workspace, request.options, open_carry_files(workspace))) as session:
+    untracked_inputs = open_carry_files(workspace)
+    with closing(worktree_session(workspace, request.options, untracked_inputs)) as session:
         target = select_target(session.declarations, request.target) if request.target is not None else None
+        declaration = target.target if target else None
         source = release_source(workspace, session, request.file, allow_plain)
-        open_state = _open_state(workspace, request, target)
-        release = render_release(session, source, target.target if target else None, choice, open_state)
+        read_published = _published_files_reader(workspace, request, declaration)
+        release = render_release(session, source, declaration, choice, read_published)
     objects = _filter_kinds(release.objects, request.kinds)
     return _Rendering(target, release.group, release.name, objects, release.warnings, release.namespace)
 
@@ -159,17 +168,16 @@ def _without_skipped_hooks(rendering: _Rendering) -> _Rendering:
     return replace(rendering, objects=objects, warnings=(*rendering.warnings, warning))
 
 
-def _open_state(
-    workspace: Workspace, request: ReleaseRequest, target: EffectiveTarget | None
+def _published_files_reader(
+    workspace: Workspace, request: ReleaseRequest, target: DeploymentTarget | None
 ) -> Callable[[], PublicationState]:
-    """Return a function that reads the published tree when a binding needs it."""
     if target is None:
-        return _no_state
-    publication = LazyPublication(workspace, target.target.publication, request.options.offline)
+        return _no_published_files
+    publication = LazyPublication(workspace, target.publication, request.options.offline)
     return lambda: publication.folder
 
 
-def _no_state() -> PublicationState:
+def _no_published_files() -> PublicationState:
     raise AssertionError("without a target there are no bindings")
 
 
@@ -226,8 +234,7 @@ class _ClusterCommand:
         workspace.progress(None, f"kubectl {verb}: {len(rendering.objects)} objects, {where}")
         self.cluster = LiveCluster(Kubectl(workspace.environ, workspace.folder, workspace.cancellation, context))
 
-    def connect(self) -> tuple[list[ClusterObject], Inventory]:
-        """Read the live objects and the Release's inventory."""
+    def read_cluster(self) -> tuple[list[ClusterObject], Inventory]:
         namespace = self._rendering.namespace or self.cluster.default_namespace()
         objects = self.cluster.resolve(self._rendering.objects, namespace)
         inventory = Inventory(self.cluster, self._rendering.release, namespace, objects)
@@ -236,7 +243,7 @@ class _ClusterCommand:
         return objects, inventory
 
     @contextmanager
-    def reporting_failure(self) -> Iterator[None]:
+    def keeping_failure_for_report(self) -> Iterator[None]:
         try:
             yield
         except ClusterError as error:

@@ -53,7 +53,8 @@ def vendor(workspace: Workspace, request: VendorRequest) -> Report:
         fix = 'set `mode = "preferred"` or `mode = "required"` in the [vendor] table of nyl.toml'
         raise NylError(Code.VENDOR_DISABLED, message, fix)
     options = RenderOptions(offline=request.check_only, refresh=request.refresh, no_cache=True)
-    session = worktree_session(workspace, options, open_carry_files(workspace))
+    untracked_inputs = open_carry_files(workspace)
+    session = worktree_session(workspace, options, untracked_inputs)
     if request.check_only:
         return _check(workspace, session, prune=request.prune)
     return _capture(workspace, session, request)
@@ -62,36 +63,39 @@ def vendor(workspace: Workspace, request: VendorRequest) -> Report:
 def _capture(workspace: Workspace, session: RenderSession, request: VendorRequest) -> Report:
     folder = session.vendor_folder
     _check_not_ignored(workspace, folder)
-    known = _read_snapshot(session, is_replaced=request.refresh)
+    previous = _read_snapshot(session, ignores_errors=request.refresh)
     upstream = cached_artifacts(session.cache_folder, session.options)
-    recorder = Recorder(known, upstream, request.refresh)
-    _compile_all(workspace, session, recorder).raise_any()
-    entries = planned_entries(known.entries, recorder.digests, prune=request.prune)
+    recorder = Recorder(previous, upstream, is_refreshing=request.refresh)
+    _render_all(workspace, session, recorder).raise_any()
+    entries = planned_entries(previous.entries, recorder.digests, prune=request.prune)
     if workspace.cancelled():
         raise NylError(
             Code.RUN_CANCELLED, "`nyl vendor` was cancelled before it wrote anything.", "run the command again"
         )
     files = write_snapshot(workspace.root, folder, entries, recorder.found)
-    changes = vendor_changes(known.entries, entries)
+    changes = vendor_changes(previous.entries, entries)
     return _report(folder, len(entries), changes, files)
 
 
 def _check(workspace: Workspace, session: RenderSession, *, prune: bool) -> Report:
     snapshot = Snapshot.read(session.tree, session.vendor_folder)
     inspection = Inspection(snapshot, CachedArtifacts(session.cache_folder / "artifacts", offline=True))
-    errors = _compile_all(workspace, session, inspection).diagnostics
-    incomplete = any(error.code is Code.VENDOR_MISSING for error in errors)
-    problems = [error for error in errors if error.code is not Code.VENDOR_MISSING]
-    problems += _corrupt_entries(snapshot)
+    render_errors = _render_all(workspace, session, inspection).diagnostics
+    errors = [error for error in render_errors if error.code is not Code.VENDOR_MISSING]
+    errors += _corrupt_entries(snapshot)
     missing = sorted(inspection.missing)
+    unused: list[str] = []
     # A target that failed to render may use further entries.
-    unused = sorted(snapshot.entries.keys() - inspection.used) if prune and not incomplete and not problems else []
-    stale = [
-        *(_stale(snapshot, f"{title_of(key)} is missing from", "nyl vendor") for key in missing),
-        *(_stale(snapshot, f"No target needs {title_of(key)}, which is in", "nyl vendor --prune") for key in unused),
-    ]
-    changes = VendorChanges(tuple(missing), (), tuple(unused))
-    return _report(snapshot.folder, len(snapshot.entries), changes, diagnostics=(*problems, *stale))
+    if prune and not render_errors and not errors:
+        unused = sorted(snapshot.entries.keys() - inspection.used)
+    folder = snapshot.folder
+    for key in missing:
+        errors.append(_stale(folder, f"{title_of(key)} is missing from the vendor directory {folder}.", "nyl vendor"))
+    for key in unused:
+        message = f"No target needs {title_of(key)}, which is in the vendor directory {folder}."
+        errors.append(_stale(folder, message, "nyl vendor --prune"))
+    changes = VendorChanges(added=tuple(missing), changed=(), removed=tuple(unused))
+    return _report(folder, len(snapshot.entries), changes, diagnostics=tuple(errors))
 
 
 def _report(
@@ -112,15 +116,15 @@ def _report(
     return Report(ReportKind.OPERATION, diagnostics=diagnostics, operation=OPERATION, details=details)
 
 
-def _compile_all(workspace: Workspace, session: RenderSession, collector: Artifacts) -> Problems:
+def _render_all(workspace: Workspace, session: RenderSession, collector: Artifacts) -> Problems:
     """Render every target through a collector and return the errors."""
     problems = Problems()
     collecting = replace(session, collector=collector)
     try:
         for target in collecting.declarations.targets.values():
-            open_state = _published_or_cached if session.options.offline else _published
+            open_published = _published_or_cached if session.options.offline else _published
             try:
-                compile_target(collecting, target, partial(open_state, workspace, target.publication))
+                compile_target(collecting, target, partial(open_published, workspace, target.publication))
             except NylError as error:
                 problems.add(error)
     finally:
@@ -142,11 +146,11 @@ def _published_or_cached(workspace: Workspace, publication: Publication) -> Publ
         return open_publication(workspace, publication, offline=True)
 
 
-def _read_snapshot(session: RenderSession, *, is_replaced: bool) -> Snapshot:
+def _read_snapshot(session: RenderSession, *, ignores_errors: bool) -> Snapshot:
     try:
         return Snapshot.read(session.tree, session.vendor_folder)
     except NylError:
-        if is_replaced:
+        if ignores_errors:
             return Snapshot(session.tree, session.vendor_folder)
         raise
 
@@ -159,9 +163,9 @@ def _corrupt_entries(snapshot: Snapshot) -> Iterable[Diagnostic]:
             yield from error.diagnostics
 
 
-def _stale(snapshot: Snapshot, prefix: str, command: str) -> Diagnostic:
-    message = f"{prefix[0].upper()}{prefix[1:]} the vendor directory {snapshot.folder}."
-    location = Location(f"{snapshot.folder}/{INDEX}")
+def _stale(folder: str, sentence: str, command: str) -> Diagnostic:
+    message = sentence[0].upper() + sentence[1:]
+    location = Location(f"{folder}/{INDEX}")
     return Diagnostic(Code.VENDOR_STALE, message, f"run `{command}` and commit the result", location=location)
 
 
