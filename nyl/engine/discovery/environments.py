@@ -1,4 +1,12 @@
-"""Assign the deployments that `nyl discover` infers to existing or new Environments."""
+"""Assign the deployments that `nyl discover` infers to existing or new Environments.
+
+A *deployment* is one way in which the repository applies a root module, such as `envs/prod/app` in `prod`. Its
+environment is inferred from names in the repository. The command calls these functions in order:
+
+1. `assign_environments` applies -e, and the project's own spelling, such as `production` for `prod`.
+2. `new_environments` prepares a file for each Environment that the project lacks.
+3. `placement_in` and `common_labels` choose the labels with which the Environments select a generated unit.
+"""
 
 import posixpath
 import shlex
@@ -30,6 +38,7 @@ from nyl.units.terraform.layouts.names import stages as well_known_names
 DEFAULT = "default"
 """The environment of the modules for which none is inferred."""
 _DISCOVERED_ONLY = {"discovered": "true"}
+"""The selector of a new environment that must skip the existing units. Its generated units get it as their labels."""
 
 
 def assign_environments(
@@ -38,9 +47,12 @@ def assign_environments(
     chosen: str | None,
     is_searched: Callable[[str], bool],
 ) -> list[RootDeployment]:
-    """Apply `-e` and the names of existing environments.
+    """Return the deployments with their final environments. `chosen` is the value of -e.
 
-    A deployment stays without an environment only if the repository has none to infer and `-e` is not given.
+    `deployments` are those of the whole repository. `is_searched` returns whether a module is in the directory that was
+    passed to `nyl discover`.
+
+    A deployment stays without an environment only if the repository has none to infer and -e is not given.
     """
     known_names = [*existing, chosen] if chosen else list(existing)
     deployments = with_environment_names(deployments, known_names)
@@ -50,6 +62,7 @@ def assign_environments(
     assigned: list[RootDeployment] = []
     for each in deployments:
         if each.environment in overridden and is_searched(each.directory):
+            # `evidence` is what the environment was inferred from, and this one is not inferred.
             assigned.append(replace(each, environment=chosen, evidence=""))
         elif inferred and not each.environment:
             assigned.append(_in_default(each))
@@ -61,12 +74,15 @@ def assign_environments(
 def _overridden_environments(
     chosen: str | None, inferred: Collection[str | None], inferred_in_search: Collection[str | None]
 ) -> set[str | None]:
+    """Return the environments that -e replaces in the searched directory. None stands for "no environment"."""
     if not chosen or len(inferred_in_search) > 1:
         return set()
     if chosen in inferred:
         return {None}
+    # Two well-known names are two environments, so `-e dev live/prod` does not move `prod` to `dev`.
     if well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search):
         return {None}
+    # `-e main live/prod` gives another name to the only environment that was found.
     return {None, *inferred_in_search}
 
 
@@ -87,7 +103,11 @@ def directory_for(workspace: Workspace, project: Project, what: Editable, names:
 def new_environments(
     workspace: Workspace, setup: Sequence[Edit], inferred: Iterable[str], chosen: str | None
 ) -> dict[str, Edit]:
-    """Return the file of each environment that the project lacks. Raises NYL-ENVIRONMENT-UNKNOWN for a typo in `-e`."""
+    """Return the file of each environment that the project lacks, by name. `setup` creates a missing nyl.toml.
+
+    If the project has environments, a name that comes only from -e (`chosen`) is created only if it is well known, such
+    as `staging`. Any other name may be a typo, which `placement_in` rejects later.
+    """
     project = workspace.worktree
     names = set(inferred)
     if chosen and (not project.environments or _is_well_known_and_new(chosen, project.environments)):
@@ -105,14 +125,18 @@ def new_environments(
     extended = workspace.project_of(EditedTree(workspace.worktree_files, *setup, *edits.values()))
     renderings = {name: extended.render_adding(extended.environments[name], Problems()) for name in edits}
     for name, rendering in renderings.items():
-        selects_existing_units = bool(rendering.units or rendering.broken)
+        selects_existing_units = bool(rendering.units or rendering.broken)  # valid or invalid ones
         if selects_existing_units:
             edits[name] = _environment_edit(directory, name, _DISCOVERED_ONLY)
     return edits
 
 
 def placement_in(project: Project, name: str | None) -> TargetEnvironments:
-    """Place a unit in one environment, or else in the only one, or in all that select every unit."""
+    """Return the environments that a generated unit belongs to, and the labels that it needs there.
+
+    With a `name`, the unit is limited to that environment. Otherwise, it belongs to the project's only environment, or
+    to all that have no unit selector. Raises NYL-ENVIRONMENT-UNKNOWN if there is no such environment.
+    """
     environments = [project.environments[key] for key in sorted(project.environments)]
     if name is None and len(environments) > 1:
         if selecting_unlabelled := [env for env in environments if env.selects({})]:
@@ -132,11 +156,14 @@ def common_labels(placements: Sequence[TargetEnvironments]) -> Mapping[str, str]
 
 
 def _in_default(deployment: RootDeployment) -> RootDeployment:
-    """Place a deployment in `default`. Workflows deploy it along with staging, so production must not end up there."""
+    """Place a deployment in `default`, and disable its unit if the module appears to be production.
+
+    Workflows deploy `default` along with staging, so production must not run there.
+    """
     placed = replace(deployment, environment=DEFAULT)
-    if deployment.production_directory is None:
+    if deployment.production_directory is None:  # nothing suggests production
         return placed
-    directory = deployment.production_directory or "."
+    directory = deployment.production_directory or "."  # "" is the repository's root
     assign = replace(command("discover", PRODUCTION, write=True), argument=shlex.quote(directory))
     disabling_problem = question(
         f"Is {directory} production? Its path names no environment, so its units are in {DEFAULT}.",

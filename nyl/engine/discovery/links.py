@@ -1,7 +1,10 @@
-"""Relate proposed units through their Terraform states.
+"""Relate the units that `nyl discover` proposes through their Terraform states.
 
-If `app` reads the state that `network` writes, it depends on `network`. If both would write the same state, they are
-disabled, and so are the units that depend on them. A dependency that would close a cycle is omitted and reported.
+A unit is the *owner* of the state that it writes. If `app` reads the state that `network` owns, it depends on
+`network`. If both would own the same state, they are disabled, and so are the units that depend on them. A dependency
+that would close a cycle is omitted. Each such problem is added to the unit's *reviews*, which a person must check.
+
+`state_owners` locates the states of the project's existing units, and `link_units` then completes the proposed ones.
 """
 
 from collections import defaultdict
@@ -21,27 +24,30 @@ from nyl.units.terraform.discovery import (
 
 
 class StateProducer(Struct, frozen=True):
-    """A unit in one environment, with the location of its state if that is known."""
+    """The owner of a Terraform state: a unit in one environment."""
 
     environment: str
     unit: str
     state: str | None
+    """The state's location, or None if it is unknown. For a Terragrunt unit, this is the unit's directory."""
     enabled: bool = True
     is_placeholder: bool = False
+    """Whether the location includes a workspace name that nyl has guessed, and that a person must still confirm."""
     needs: tuple[str, ...] = ()
     """The dependencies of an existing unit, as `environment/unit`."""
     backend_state: str | None = None
-    """The location that `terraform_remote_state` names. A Terragrunt unit's `state` is its directory."""
+    """The location in the backend, which `terraform_remote_state` reads. Only for Terragrunt is it not `state`."""
 
     def __str__(self) -> str:
         return f"{self.environment}/{self.unit}"
 
 
 _Owners = Mapping[str | None, Sequence[StateProducer]]
+"""The owners of each state, by both its `state` and its `backend_state`."""
 
 
 def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[StateProducer]:
-    """Locate the states of existing units. A unit that is enabled somewhere owns its state only there."""
+    """Locate the states of existing units, including disabled ones."""
     owners = []
     for unit in units:
         module_class = TerragruntRoot if unit.spec.get("terragrunt") else RootModule
@@ -58,6 +64,7 @@ def state_owners(proposer: Proposer, units: Sequence[ExistingUnit]) -> list[Stat
                 backend_state=module.backend_state,
             )
         )
+    # If a unit names the same state in `dev` and `prod`, but is enabled only in `dev`, only `dev` owns that state.
     active = {(owner.unit, owner.state) for owner in owners if owner.enabled}
     return [owner for owner in owners if owner.enabled or (owner.unit, owner.state) not in active]
 
@@ -86,6 +93,7 @@ def _owners_by_state(proposals: Sequence[ProposedUnit], existing: Sequence[State
 
 
 def _disable_consumers(units: list[ProposedUnit], graph: "_Graph", existing: Sequence[StateProducer]) -> None:
+    """Disable the entries of `units` that depend on a disabled unit, directly or indirectly."""
     positions = {node: position for position, unit in enumerate(units) for node in _nodes(unit)}
     disabled = {str(owner) for owner in existing if not owner.enabled}
     for node in dependency_order({node: graph.needs[node] for node in positions}):
@@ -107,10 +115,12 @@ class _Graph:
         self._unselected = {node for unit in proposals if not unit.is_selected for node in _nodes(unit)}
 
     def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
+        """Add the unit's `after`, which is the order in `atlantis.yaml`. Return the unit without the omitted ones."""
         accepted, reviews = self._add(unit, unit.after, is_declared_order=True)
         return replace(with_reviews(unit, reviews), after=accepted)
 
     def with_state_dependencies(self, unit: ProposedUnit, owners: _Owners) -> ProposedUnit:
+        """Add the owners of the states that the unit reads. Return the unit with them as its `depends_on`."""
         reviews = []
         environments_by_producer: dict[str, set[str]] = defaultdict(set)
         for environment, states in unit.remote_states.items():
@@ -124,6 +134,7 @@ class _Graph:
                 else:
                     fix = "if a unit manages that state, add it to spec.dependsOn with rerun: true"
                     reviews.append(AdoptionProblem(f"{block} {_unmatched(state, candidates)}.", fix, location=location))
+        # `depends_on` is one list for all of the unit's environments, so it has only the producers that they share.
         producers = sorted(environments_by_producer.keys() - {unit.name})
         shared = [name for name in producers if environments_by_producer[name] == set(unit.instances)]
         accepted, omission_reviews = self._add(unit, shared, is_declared_order=False)
@@ -132,6 +143,7 @@ class _Graph:
     def _add(
         self, unit: ProposedUnit, producers: Iterable[str], *, is_declared_order: bool
     ) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
+        """Add a unit's dependencies to `needs`. Return the producers that were added, and reviews about the others."""
         accepted = []
         reviews = []
         for producer in producers:
@@ -141,6 +153,7 @@ class _Graph:
             needs = {**self.needs, **{node: self.needs[node] | {other} for node, other in edges.items()}}
             cycle = _cycle_in(needs, edges)
             is_unknown = any(other not in needs for other in edges.values())
+            # A unit outside the -e or DIR of `nyl discover` is not enabled, so only another such unit may depend on it.
             is_left_out = unit.is_selected and not self._unselected.isdisjoint(edges.values())
             if cycle:
                 problem = f"The dependency on {producer} was omitted to avoid the cycle {' → '.join(cycle)}."
@@ -157,6 +170,7 @@ class _Graph:
 
 
 def _cycle_in(needs: Mapping[str, set[str]], new_edges: Mapping[str, str]) -> Sequence[str]:
+    """Return a cycle of units, or else one of environments. It is empty if there is neither."""
     if cycle := cycle_of(needs):
         consumer = next(iter(new_edges))
         return [_relative(node, consumer) for node in cycle]
@@ -176,10 +190,12 @@ def _nodes(unit: ProposedUnit) -> list[str]:
 
 
 def _relative(node: str, origin: str) -> str:
+    """Shorten `dev/db` to `db` if `origin` is in `dev` too."""
     return node.removeprefix(f"{origin.partition('/')[0]}/")
 
 
 def _owners_of(unit: ProposedUnit) -> list[StateProducer]:
+    """Return a proposed unit as an owner, once for each of its environments."""
     has_placeholder = unit.has_placeholder_workspace
     return [
         StateProducer(
@@ -223,6 +239,7 @@ def _shared_state_reviews(
 
 
 def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedUnit]) -> list[StateProducer]:
+    """Return the owners that share a state whose location is unknown. The same settings select the same state."""
     if not unit.enabled:
         return []
     sharing: list[StateProducer] = []
@@ -230,6 +247,7 @@ def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedU
         if other is unit:
             sharing += _owners_of(unit)
         elif _state_settings(other) == _state_settings(unit):
+            # An owner whose location is known is compared by that location instead.
             sharing += [owner for owner in _owners_of(other) if owner.state is None]
     # The unit itself is listed once for each of its environments, which alone does not show a conflict.
     has_other_owners = len(sharing) > len(unit.instances)

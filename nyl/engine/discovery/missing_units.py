@@ -1,4 +1,9 @@
-"""Report the directories that a driver could deploy, but that no unit declares."""
+"""Report the directories that a driver could deploy, but that no unit declares.
+
+Suppose that `live/app` has a Terraform unit, and that someone adds the root module `live/db` without one. A driver's
+optional `source_analysis` hook names each unit's directory, and offers a function that searches the repository for more
+such directories. `undeclared_directories` runs those searches, and `missing_unit_warnings` reports `live/db`.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -18,6 +23,7 @@ from nyl.units.source_tree import SourceTree
 
 _LEAVE_OUT = "to leave a directory out, set `enabled: false` in its unit"
 _Search = Callable[[SourceTree, Callable[[str], bool]], Mapping[str, Location]]
+"""A driver's search. It returns the deployable directories for which its second argument, `lacks_unit`, is true."""
 
 
 def missing_unit_warnings(
@@ -32,7 +38,11 @@ def missing_unit_warnings(
 def undeclared_directories(
     workspace: Workspace, project: Project, tree: SourceTree, units: Iterable[RenderedUnit]
 ) -> dict[str, Location]:
-    """Return the directories that the drivers of `units` could deploy, and that have no unit, even a disabled one."""
+    """Return the directories that the drivers of `units` could deploy, and that have no unit, even a disabled one.
+
+    Each directory has the location to report, such as the file with a module's backend.
+    """
+    # A driver returns the same function for all of its units, so each search runs once.
     unit_by_search: dict[_Search, RenderedUnit] = {}
     for unit in units:
         analysis = source_analysis(unit, workspace.driver_of(unit))
@@ -44,6 +54,7 @@ def undeclared_directories(
     read_so_far: set[str] = set()
 
     def lacks_unit(directory: str) -> bool:
+        """Read more declared directories, until this one is found or none is left."""
         while directory not in read_so_far:
             declared = next(unread, None)
             if declared is None:
@@ -55,6 +66,8 @@ def undeclared_directories(
     for search, unit in unit_by_search.items():
         missing.update(call_driver_hook(unit, what="the undeclared neighbours", ask=partial(search, tree, lacks_unit)))
     if missing:
+        # A unit that is enabled with `live/dev` may be disabled with `live/prod`, which `lacks_unit` does not see.
+        # Rendering every spec in every environment is slow, so it comes last.
         for directory in _directories_even_if_disabled(workspace, sources, project.units):
             missing.pop(directory, None)
     return missing
@@ -87,6 +100,10 @@ def _declared_directories(workspace: Workspace, sources: AnalyzedSources) -> Ite
 def _directories_even_if_disabled(
     workspace: Workspace, sources: AnalyzedSources, documents: Iterable[UnitDocument]
 ) -> Iterator[str]:
+    """Yield each unit's directory in every environment that selects it, or in all environments if none does.
+
+    A disabled or unselected unit counts, because someone chose to omit its directory.
+    """
     project = sources.project
     for document in documents:
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]

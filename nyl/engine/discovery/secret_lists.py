@@ -1,6 +1,13 @@
 """Translate the secrets and variables of a repository's own jobs into lists for [github] in nyl.toml.
 
-The lists are only printed. The user chooses each one's environment, because every branch's plans then receive it.
+For a job that sets `TF_VAR_analyst: ${{ secrets.ANALYST }}`, `nyl discover` prints a heading and a list:
+
+    # .github/workflows/deploy.yml:12, job production
+    secrets = ["TF_VAR_analyst=ANALYST"]
+
+Here, a *variable* is the `JobVariable` that the job sets, `TF_VAR_analyst`. Its *source* is `secrets.ANALYST`, and can
+also be `vars.NAME`. The lists are only printed, and the user chooses the environment for each one, because the plans of
+every branch then receive its secrets.
 """
 
 import textwrap
@@ -50,6 +57,7 @@ def secret_lists(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator
 
 
 def _with_headings(headings_by_toml: Mapping[str, Sequence[str]]) -> str:
+    """Put a comment above each list for every job that has it. The text starts with a newline, as each list does."""
     text = ""
     for toml, headings in headings_by_toml.items():
         for heading in dict.fromkeys(headings):
@@ -69,6 +77,10 @@ def _describe(name: str, job: yaml.Node) -> str:
 def _groups(
     variables: Sequence[JobVariable], parts: Sequence[yaml.Node]
 ) -> Iterator[tuple[yaml.Node | None, list[JobVariable]]]:
+    """Divide variables into one group per list, and yield each group with its part. Without parts, that is None.
+
+    `parts` are a workflow's jobs, or a job's steps. Each part also inherits the variables outside all parts.
+    """
     if not parts:
         yield from ((None, group) for group in _unambiguous(variables))
         return
@@ -78,6 +90,7 @@ def _groups(
         overridden = {each.exported_name for each in own}
         group = [*own, *(each for each in inherited if each.exported_name not in overridden)]
         if _conflicting(group):
+            # One job may deploy several environments. Each step then gets a list, whose heading still names the job.
             for _step, step_group in _groups(group, parts=_steps(part)):
                 yield part, step_group
         else:
@@ -92,14 +105,16 @@ def _unambiguous(variables: Sequence[JobVariable]) -> Iterator[list[JobVariable]
 
 
 def _conflicting(variables: Sequence[JobVariable]) -> set[str]:
-    """Return the names that are set from several secrets or variables. GitHub ignores the case of those."""
+    """Return the names that are set from several sources. GitHub ignores the case of a source's name."""
     sources = {(each.exported_name, each.source.lower()) for each in variables if each.source}
     counts = Counter(name for name, _ in sources)
     return {name for name, count in counts.items() if count > 1}
 
 
 def _parse(workflow: bytes) -> yaml.Node | None:
+    """Return a file's YAML nodes, or None if it is not valid YAML. Its variables are then listed without jobs."""
     try:
+        # Without a final newline, `_lines` would omit the last line of the last block.
         node: yaml.Node | None = yaml.compose(workflow + b"\n", Loader=yaml.BaseLoader)
     except (yaml.YAMLError, RecursionError):
         return None
@@ -127,6 +142,7 @@ def _lines(node: yaml.Node) -> range:
 
 
 def _toml_lists(variables: Sequence[JobVariable], parameters: Collection[str]) -> Iterator[str]:
+    """Yield `secrets = [...]` and `variables = [...]`, each after a newline. Skip what they cannot pass on."""
     sources = {each.exported_name: each.source for each in variables if each.source and each.is_listable}
     for context, key in _KEY_BY_CONTEXT.items():
         entries = [

@@ -1,4 +1,10 @@
-"""Write the proposals for a unit's environments as one YAML template."""
+"""Write the file of a unit that `nyl discover` proposes, as one YAML template for all of its environments.
+
+Each environment has a proposal with its own spec. A field that is the same in all of them is written as it is. The
+paths `envs/dev` and `envs/prod` become `envs/{{ environment.metadata.name }}`. Any other field gets one Jinja branch
+per value. An environment that is added later takes the last branch, so for a path, a list of files or a workspace, that
+branch is a *fallback* which selects nothing of another environment; see `fallbacks.py`.
+"""
 
 import json
 import re
@@ -16,26 +22,31 @@ from nyl.units.terraform.discovery import AdoptionProblem
 
 _CONDITION = r'environment\.metadata\.name in (\["[a-z0-9-]+"(?:, "[a-z0-9-]+")*\])'
 _QUOTED_CONDITION = r"'\{\{ \(" + _CONDITION + r"\) \| native \}\}'"
+"""Matches `'{{ (environment.metadata.name in ["dev"]) | native }}'`."""
 _BARE_CONDITION = r"\{\{ " + _CONDITION + r" \}\}"
+"""Matches `{{ environment.metadata.name in ["dev"] }}`, which earlier releases wrote."""
 _ENABLED = re.compile(f"(?m)^  enabled: (?:{_QUOTED_CONDITION}|{_BARE_CONDITION})")
 _WORD = re.compile(r"(?:`[^`]*`|\S)+")
 """Text in backticks counts as one word, so that it can be pasted."""
 _COMMENT_WIDTH = 118
 _ANY_OTHER = "*"
-"""Stands for the environments of the last branch."""
+"""The key of a fallback among the environments' names. It is added last, so that it becomes the `else` branch."""
 _NO_FALLBACKS: Final = None
+"""Passed as `parent` in place of a path in the spec."""
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
     """Return a unit's file. `others` are its proposals for more environments.
 
-    Review comments precede `spec`, so they are not part of the template.
+    `placement` has the unit's labels. If it is `restricted_to` an environment, the file lists its environments in
+    `enabled`. The problems that a person must review become comments before `spec`, where they are not templated.
     """
     units = (unit, *others)
     metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
     text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
     specs = {_first_environment(each): _spec(each) for each in units}
+    # A unit that is not restricted has one spec, which is already meant for every environment.
     text += fields_yaml(specs, parent="" if placement.restricted_to else _NO_FALLBACKS)
     if placement.restricted_to is not None:
         return text + _enabled_line(units)
@@ -43,6 +54,7 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
 
 
 def _enabled_line(units: Sequence[ProposedUnit]) -> str:
+    """Enable the environments that `nyl discover` was asked for, except those that a problem disables."""
     requested = [each for each in units if each.is_selected]
     is_enabled_in = {environment: each.enabled for each in requested for environment in each.instances}
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
@@ -56,6 +68,7 @@ def _enabled_line(units: Sequence[ProposedUnit]) -> str:
 
 
 def _first_environment(unit: ProposedUnit) -> str:
+    """Return the name that stands for a proposal's environments, which all have the same spec."""
     return next(iter(unit.instances))
 
 
@@ -101,6 +114,7 @@ def _printable(text: str) -> str:
 
 
 def _spec(unit: ProposedUnit) -> dict[str, Any]:
+    # `unit.depends_on` is not written, because every run reads remote states and Terragrunt's dependencies itself.
     entries = list(map(_dependency, unit.after))
     spec = {field: value for field, value in unit.spec.items() if value is not None}
     return {**spec, **({"dependsOn": entries} if entries else {})}
@@ -112,7 +126,10 @@ def _dependency(producer: str) -> dict[str, Any]:
 
 
 def _field(field: str, values: Mapping[str, Any], parent: str | None) -> str:
-    """Return a field as a constant, as a template of the environment's name, or with one branch for each value."""
+    """Return a field as a constant, as a template of the environment's name, or with one branch for each value.
+
+    `values` has the field's value in each environment.
+    """
     if parent is not None and (fallback_template := fallback(parent + field, values)):
         # Jinja does not render a placeholder inside a literal, so those values all keep their branch.
         needs_literals = isinstance(fallback_template, str) and not all(map(_is_inline, values.values()))
@@ -132,15 +149,19 @@ def _branched_field(field: str, values: Mapping[str, Any], parent: str | None) -
     """Place the branches inside the field, because a repeated key would be invalid YAML before templating."""
     if values.keys() == {_ANY_OTHER}:
         return _lines(field, values[_ANY_OTHER])
-    key = dump({field: 0}).removesuffix(" 0\n")
+    key = dump({field: 0}).removesuffix(" 0\n")  # `field:`, in quotes if YAML needs them
+    # In mappings, each nested field has its own branches.
     if all(value and isinstance(value, Mapping) for value in values.values()):
         nested = _NO_FALLBACKS if parent is None else f"{parent}{field}."
         return f"{key}\n{fields_yaml(values, nested)}"
+    # The items of lists are between comment lines, such as `# {% if ... %}` and `# {% else %}`.
     if all(value and isinstance(value, list) for value in values.values()):
         items = {name: dump(value) for name, value in values.items()}
         return f"{key}\n" + _branches(items, "# {% ", " %}\n")
+    # Plain strings become `'{% if ... %}small{% else %}large{% endif %}'`.
     if all(map(_is_inline, values.values())):
         return f"{key} {_template(_branches(values, '{% ', ' %}'))}\n"
+    # Anything else becomes `'{{ (1 if ... else 3) | native }}'`, which keeps the value's type.
     literals = {name: _literal(value) for name, value in values.items()}
     *conditional, (else_literal, _) = _grouped(literals)
     choices = "".join(f"{literal} if {_is_in(names)} else " for literal, names in conditional)
@@ -150,7 +171,7 @@ def _branched_field(field: str, values: Mapping[str, Any], parent: str | None) -
 def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], parent: str | None = "") -> str:
     """Return one indented template that renders to each environment's mapping.
 
-    `parent` is the mappings' path in the spec, such as `source.`. With None, no field gets a `fallback`.
+    `parent` is the mappings' path in the spec, such as `source.`, by which the fields that need a fallback are found.
     """
     text = ""
     for field in dict.fromkeys(field for mapping in mappings.values() for field in mapping):
@@ -173,7 +194,7 @@ def _branches(texts: Mapping[str, str], start: str, end: str) -> str:
 
 
 def _grouped(texts: Mapping[str, str]) -> list[tuple[str, list[str]]]:
-    """Return each distinct text with its environments."""
+    """Return each distinct text with its environments, in the order in which the texts first appear."""
     groups: dict[str, list[str]] = defaultdict(list)
     for name, text in texts.items():
         groups[text].append(name)
@@ -188,6 +209,7 @@ def _is_inline(value: Any) -> bool:
 def _literal(value: Any) -> str:
     """Return a Jinja literal without single quotes."""
     if isinstance(value, Mapping):
+        # With the space, nested mappings do not end in `}}`.
         return "{" + ", ".join(f"{_literal(key)}: {_literal(item)}" for key, item in value.items()) + " }"
     if isinstance(value, list):
         return f"[{', '.join(map(_literal, value))}]"
@@ -195,6 +217,7 @@ def _literal(value: Any) -> str:
 
 
 def _lines(field: str, value: Any) -> str:
+    # The workspace can be the user's template from --workspace, in whose tags `dump` would escape the quotes.
     if field == "workspace" and _is_inline(value):
         return f"workspace: {_template(value)}\n"
     return dump({field: value})

@@ -1,4 +1,12 @@
-"""Report the root modules that a pull request changes, but that nyl does not plan because no enabled unit has them."""
+"""Report the root modules that a pull request changes, but that nyl does not plan because no enabled unit has them.
+
+Suppose that a pull request edits `live/prod/db`, whose unit is disabled. The change would get a green check and never
+be deployed. `unplanned_root_warnings` reports such a *root*, and `deleted_root_warnings` reports a deleted one whose
+resources would remain.
+
+Both also check Terragrunt's *stack files*. Each block in a `terragrunt.stack.hcl` *generates* a root's directory, which
+is not committed. A unit deploys one such directory, and generates it in its `spec.prepare`.
+"""
 
 import posixpath
 from collections import defaultdict
@@ -83,6 +91,7 @@ class ChangedFiles:
         try:
             before = self._input_files(unit, self.base)
         except NylError:
+            # The base lacks some of the inputs, so compare only the paths that the unit reads now.
             listing = self.workspace.listing(self.base)
             before = {path: listing[path].oid for path in after if path in listing}
         return _differing(before, after)
@@ -99,8 +108,10 @@ class ChangedFiles:
         return {path: entry.oid for path, entry in entries if posixpath.basename(path) == name}
 
     def _input_files(self, unit: RenderedUnit, commit: str) -> _Files:
+        """Return the files that a unit would read if all of its sources were at one commit."""
         driver = self.workspace.driver_of(unit)
         inputs = inputs_of(unit, driver)
+        # MAIN identifies the source commit, and any other source has the JSON Pointer of its field.
         source_ids = (MAIN, *(source.pointer for source in inputs.sources))
         contents = dict.fromkeys(source_ids, self.workspace.content(commit))
         checked = CheckedUnit(unit, driver, references=(), needs=frozenset(), foreign=frozenset())
@@ -166,6 +177,7 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
 
 
 def _generated_roots(block_directories: Collection[str], known_roots: Collection[str]) -> set[str]:
+    """Return the known roots in each block's directory, or the directory itself if it has none."""
     generated = set[str]()
     for directory in block_directories:
         inside = {root for root in known_roots if PurePosixPath(root).is_relative_to(directory)}
@@ -174,10 +186,12 @@ def _generated_roots(block_directories: Collection[str], known_roots: Collection
 
 
 def _remaining_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
+    """Return the name and environment of each unit whose former directory needs no warning, although it is deleted."""
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
     remaining = set[tuple[str, str]]()
     for each in _instances(workspace, AnalyzedSources.at(workspace, project, changes.commit)):
+        # Either the root has moved with its unit, or the unit is enabled and its plan fails without the module.
         has_module = each.directory not in deleted and changes.has_directory(each.directory)
         if has_module or each.is_planned:
             remaining.add((each.document.name, each.environment.name))
@@ -200,7 +214,7 @@ def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: C
 
 
 def _generating_directories(instances: Sequence[_Instance], stack_file: str, changes: ChangedFiles) -> Iterator[str]:
-    """Yield the directories of the units whose `prepare` runs again for a changed stack file."""
+    """Yield the directories of the units that generate a changed stack file again, in their `spec.prepare`."""
     for each in instances:
         if not each.is_planned or "prepare" not in each.unit.spec:
             continue
@@ -220,6 +234,7 @@ def _removed_block_directories(changes: ChangedFiles) -> set[str]:
     removed = set()
     for block in _stack_blocks(project, workspace, changes.base):
         before = PurePosixPath(block.directory)
+        # If only Terragrunt can determine a block's directory, as for a remote stack, `directory` is a parent of it.
         may_remain = any(each.is_relative_to(before) or before.is_relative_to(each) for each in after)
         if changed.intersection(block.stack_files) and not may_remain:
             removed.add(block.directory)
@@ -227,6 +242,7 @@ def _removed_block_directories(changes: ChangedFiles) -> set[str]:
 
 
 def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[StackUnit]:
+    """Return the blocks of a commit's stack files, without those of other projects."""
     tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
     files = [path for path, _ in workspace.listing(commit).ending_with([STACK_FILE])]
     blocks = stack_units(tree, files)
@@ -234,7 +250,7 @@ def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[S
 
 
 def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files that are not an input of a unit that may deploy them whole, such as a Command."""
+    """Return the changed stack files, except the inputs of a unit such as a Command, which may deploy a whole stack."""
     changed = changes.named(STACK_FILE)
     if not changed:
         return changed
@@ -249,17 +265,22 @@ def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
 
 
 def _instances(workspace: Workspace, sources: AnalyzedSources) -> Iterator[_Instance]:
-    """Yield the units whose directories are in the commit itself, and not in a pinned revision."""
+    """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
+
+    A unit whose directory is in a pinned revision, and not in the commit itself, is skipped.
+    """
     project = sources.project
     enabled = {name: project.render_adding(each, Problems()).units for name, each in project.environments.items()}
     for document in project.units:
         driver = workspace.kinds.driver(document.api_version, document.kind)
         kind = workspace.kinds.find(document.api_version, document.kind)
-        if kind is None or not hasattr(driver, "source_analysis"):
+        if kind is None or not hasattr(driver, "source_analysis"):  # the hook that names a unit's directory
             continue
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]
+        # A unit that no environment selects is yielded for all of them.
         for environment in selecting or project.environments.values():
             unit = enabled[environment.name].get(document.name) if selecting else None
+            # `enabled` lacks the disabled and unselected units, so those are rendered separately.
             if unit is None and (spec := project.spec_of(document, environment)):
                 unit = rendered_unit(document, spec, kind)
             if unit is None:
@@ -298,6 +319,7 @@ def _disabled_warnings(
     first = group[0]
     document = first.document
     value = enabled_value(project.spec_text(document))
+    # Prefer the environments that `enabled` or the path names, so that production's root is not enabled in `dev`.
     names = intended_environments(value, first.directory, sorted(each.environment.name for each in group))
     if all(_has_separate_plan(project, name, planned_environments) for name in names):
         return
@@ -314,6 +336,7 @@ def _disabled_warnings(
 
 
 def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
+    """Return whether another job plans the environment, so that its comment has the warning."""
     runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()
     return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
 

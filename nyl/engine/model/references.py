@@ -1,7 +1,15 @@
 """References between units, and the dependency graph that they form.
 
-A spec reads values with `fromUnit` and `fromPromotion`, and may require attestations of its producers. This module
-parses, checks and substitutes these references, and orders units and environments by them. See docs/guide/outputs.md.
+A spec reads another unit's value with a reference, and a promoted value with `fromPromotion`:
+
+    variables:
+      host: {fromUnit: {unit: db, output: host}}
+
+`read_references` parses the references, `check_reference` compares each with its producer, and `substitute` inserts the
+values. A `pointer` is a JSON Pointer, such as `/variables/host`. See docs/guide/outputs.md.
+
+The module also has the attestations that a reference requires, the functions that order units and environments by their
+dependencies, and `Dependent`, which describes a consumer that prevents a teardown.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
@@ -37,6 +45,7 @@ class Reference(Struct, frozen=True):
     output: str | None = None
     artifact: str | None = None
     artifact_pointer: str = ""
+    """The value's location in the artifact, which a reference writes as `pointer:`. Empty for the whole artifact."""
 
     def __str__(self) -> str:
         if self.output is not None:
@@ -77,16 +86,13 @@ class Requirement(Struct, frozen=True):
     producer: UnitAddress
     names: tuple[str, ...]
     all_declared: bool
-    """`evidence: attested`."""
+    """Whether every attestation that the producer declares must pass, as `evidence: attested` requires."""
     external: tuple[str, ...] = ()
     """The required names that only `nyl attest` records."""
 
 
 def find_references(unit: RenderedUnit, fields: Sequence[str]) -> tuple[Reference, ...]:
-    """Return the references in a unit's spec. `fields` points to the kind-specific fields that accept them.
-
-    Raises all NYL-REFERENCE-INVALID errors together.
-    """
+    """Like `read_references`, but raise all NYL-REFERENCE-INVALID errors together instead of reporting them."""
     problems = Problems()
     found = tuple(read_references(unit, fields, problems.add))
     problems.raise_any()
@@ -96,7 +102,10 @@ def find_references(unit: RenderedUnit, fields: Sequence[str]) -> tuple[Referenc
 def read_references(
     unit: RenderedUnit, fields: Sequence[str], report: Callable[[NylError], None]
 ) -> Iterator[Reference]:
-    """Yield the valid `fromUnit` references in a unit's spec and report invalid and misspelt references."""
+    """Yield the valid `fromUnit` references in a unit's spec, and pass the errors of the others to `report`.
+
+    `fields` points to the kind-specific fields that accept references. A misspelt key is an error too.
+    """
     for pointer, key, intended in _misspelt(unit.spec):
         report(_invalid(unit, pointer, f"has the unknown key `{key}`", f"did you mean `{intended}`?"))
     return _read(unit, fields, report, _KEY, _parse)
@@ -105,7 +114,7 @@ def read_references(
 def read_promotion_references(
     unit: RenderedUnit, fields: Sequence[str], report: Callable[[NylError], None]
 ) -> Iterator[PromotionReference]:
-    """Like `read_references`, for `fromPromotion`."""
+    """Like `read_references`, for `fromPromotion`. Only `read_references` reports misspelt keys."""
     return _read(unit, fields, report, _PROMOTION_KEY, _parse_promotion)
 
 
@@ -163,8 +172,8 @@ def unknown_producer_error(
 ) -> NylError:
     """Build NYL-DEPENDENCY-UNKNOWN with a spelling suggestion.
 
-    `known` lists the units of the addressed environment, or is None if it does not exist. `others` lists all
-    environments. If a preview lacks the producer, `owner` is a declared environment that selects it.
+    `known` lists the units of the addressed environment, or is None if it does not exist. `others` has the names of all
+    environments. If a preview lacks the producer, `owner` is the name of a declared environment that selects it.
     """
     target = address.environment or environment
     if known is None:
@@ -183,6 +192,7 @@ def unknown_producer_error(
             f"otherwise declare unit {address.unit} with labels that match `spec.unitSelector` of {where}",
         )
         if owner is not None:
+            # Do not suggest labels with which the preview selects the unit, because it would also tear the unit down.
             fix = f"to use the unit of {owner}, add `environment: {owner}` to the reference"
     return NylError(
         Code.DEPENDENCY_UNKNOWN,
@@ -194,7 +204,7 @@ def unknown_producer_error(
     )
 
 
-@renamed(nobodys="unreadable")
+@renamed(nobodys="unreadable")  # also accepts the parameter's name in earlier releases
 def unreadable_producer_error(
     consumer: RenderedUnit, environment: Environment, unreadable: Iterable[Unreadable]
 ) -> NylError | None:
@@ -239,7 +249,7 @@ def read_requirements(environment: str, unit: RenderedUnit, references: Iterable
 
 
 def check_requirement(requirement: Requirement, consumer: RenderedUnit, producer: RenderedUnit) -> Requirement:
-    """Complete a requirement from its producer's declaration.
+    """Check a requirement against its producer's declaration, and return it with `names` and `external` filled in.
 
     Raises NYL-ATTESTATIONS-UNSUPPORTED and NYL-ATTESTATION-UNDECLARED.
     """
@@ -289,7 +299,10 @@ def dependency_order(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
 
 
 class Dependent(Struct, frozen=True):
-    """A unit that may use a leaving unit, or an environment that may have such units."""
+    """A unit that may still use a *leaving* unit, which is one that is to be torn down.
+
+    If an environment's state cannot be read, one Dependent without a `unit` stands for all of its units.
+    """
 
     unit: str | None
     """None if the environment's state could not be read."""
@@ -297,15 +310,19 @@ class Dependent(Struct, frozen=True):
     """None for the leaving unit's own environment."""
     read_error: str = ""
     directory: str | None = None
-    """Set if the unit's Terragrunt files, as now declared, name this directory of the leaving unit."""
+    """The leaving unit's directory, if the dependent's Terragrunt files in the source commit depend on it."""
     is_tombstone_with_retain: bool = False
-    """Whether it is a tombstone in another environment, and declares Retain. One that a hotfix spared will return."""
+    """Whether the dependent is a tombstone in another environment, and was recorded with `deletionPolicy: Retain`.
+
+    No reconcile removes such a tombstone. Without Retain, it may be a unit that a hotfix commit lacks, and that the
+    environment deploys again later.
+    """
     resource: str | None = None
-    """Set if the unit's files, as now declared, read this resource of the leaving unit."""
+    """The leaving unit's resource, if the dependent's files in the source commit read it."""
 
     @property
     def is_declared_reader(self) -> bool:
-        """Whether its files name the leaving unit, so that no deployment ends the dependency."""
+        """Whether the dependent's files refer to the leaving unit, so that only an edit can end the dependency."""
         return self.directory is not None or self.resource is not None
 
     def __str__(self) -> str:
@@ -342,7 +359,10 @@ def dependents_of(dependencies: Mapping[str, Set[str]]) -> dict[str, set[str]]:
 def collect_cycles(
     dependencies: Mapping[str, Set[str]], what: str, problems: Problems, with_blocks: Set[str] = frozenset()
 ) -> None:
-    """Add one NYL-DEPENDENCY-CYCLE error per cycle. The units `with_blocks` have dependencies in Terragrunt files."""
+    """Add one NYL-DEPENDENCY-CYCLE error per cycle.
+
+    `what` is "Units" or "Environments". `with_blocks` are the units that have dependencies in Terragrunt files.
+    """
     for cycle in cycles_of(dependencies):
         causes = "references or dependsOn entries"
         if not with_blocks.isdisjoint(cycle):
@@ -456,6 +476,7 @@ def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Refe
     names = body.get("attestations", [])
     if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
         raise _invalid(unit, pointer, "must have a list of names as `attestations`", "write `attestations: [<name>]`")
+    # `published` needs only the producer's receipt, and `attested` also needs all of its attestations to pass.
     if body.get("evidence", "published") not in ("published", "attested"):
         raise _invalid(unit, pointer, f"has the unknown evidence {body['evidence']!r}", "use `published` or `attested`")
     has_unknown_fields = not _FIELDS.issuperset(body)

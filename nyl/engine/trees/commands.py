@@ -1,7 +1,11 @@
-"""Render, compare, publish and list the trees of deployment targets.
+"""`nyl render-tree`, `nyl diff-tree`, `nyl publish-tree`, `nyl get targets` and `nyl get inputs`.
 
-Implements `nyl render-tree`, `nyl diff-tree`, `nyl publish-tree`, `nyl get targets` and `nyl get inputs`. A tree is
-rendered from the working tree or from commits.
+A *target* is a DeploymentTarget, such as `staging`, which selects the Releases for one cluster. nyl renders them into a
+*tree*, a directory with one file per Kubernetes object. To *publish* the tree is to commit it to the branch that Argo
+CD syncs, in the directory that is the target's *prefix*. The tree's *index* is a file that lists what nyl wrote there.
+
+A *carry file* is an untracked file that a target reads and publishes, such as a build's `images.json`. It comes from
+the working tree even if a commit is rendered.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -75,6 +79,7 @@ class TargetTrees:
     publication: LazyPublication
     carry_files: CarryFiles
     opened: list[RenderSession] = field(default_factory=list)
+    """The sessions that `_target_trees` closes at the end."""
 
     def tree(self) -> RenderedTree:
         """Render the requested source."""
@@ -95,7 +100,7 @@ class TargetTrees:
         return list(find_neighbours(self.target.name, route, declarations, lambda: self.session, read))
 
     def checked_against_neighbours(self, tree: RenderedTree, update: TreeUpdate) -> CheckedUpdate:
-        """Check an update of the published tree against the other targets."""
+        """Return the update with its warnings, and with its conflicts with other targets, which its `check` raises."""
         neighbours = self.neighbours(offline=self.request.options.offline)
         return checked_update(tree, self.publication.folder, self.session.declarations, update, neighbours)
 
@@ -174,15 +179,16 @@ def publish_tree(workspace: Workspace, request: PublishTreeRequest) -> Report:
     NYL-TREE-FOREIGN, NYL-TREE-OWNED, NYL-TREE-INDEX, NYL-PUBLISH-OUTPACED and NYL-PUSH-REFUSED.
     """
     with _target_trees(workspace, request, _head(workspace)) as trees:
-        check_publishable(trees.session.project, trees.target.name)
+        check_publishable(trees.session.project, trees.target.name)  # it must not be the template for previews
         _check_clean(workspace, carry_paths(trees.target, workspace.project_folder))
         committer = CommitAuthor(commit_identity(workspace, request.author), workspace.clock.now().epoch_seconds)
         published = trees.publication.folder
-        check_unowned(workspace, published)
+        check_unowned(workspace, published)  # a tree that a unit owns is published only by that unit
         tree = trees.tree()
         update = published_update(tree, published)
-        check_published_project(workspace, trees.target, published)
+        check_published_project(workspace, trees.target, published)  # another project may have published it
         checked = trees.checked_against_neighbours(tree, update)
+        # `checked.update` has the same changes as `update`. It also raises the conflicts with other targets.
         checked.update.check(force=request.force)
         _check_cancelled(workspace, PUBLISH)
         if not update.is_empty:
@@ -251,7 +257,7 @@ def stale_tree(update: TreeUpdate, command: str) -> Diagnostic | None:
     return Diagnostic(Code.TREE_STALE, message, f"run `{command}` and commit the result")
 
 
-@renamed(told="fields")
+@renamed(told="fields")  # also accepts the parameter's name in earlier releases
 def update_report(
     operation: str, tree: RenderedTree, update: TreeUpdate, fields: Mapping[str, Any], extra: Iterable[Diagnostic] = ()
 ) -> Report:
@@ -276,7 +282,7 @@ def as_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
     return [replace(diagnostic, severity=Severity.WARNING) for diagnostic in diagnostics]
 
 
-@renamed(told="fields")
+@renamed(told="fields")  # also accepts the parameter's name in earlier releases
 def difference_report(
     tree: RenderedTree,
     differences: Sequence[FileDifference],
@@ -424,6 +430,7 @@ def _revision(workspace: Workspace, request: DiffTreeRequest) -> str:
 def _with_redacted_diffs(
     report: Report, request: DiffTreeRequest, old: Mapping[str, bytes], new: Mapping[str, bytes]
 ) -> Report:
+    """Add diffs without Secret data for Markdown, which shows no others. Those in `details` keep that data."""
     if not request.redacts:
         return report
     diffs = tuple((diff.section, diff.text, diff.file) for diff in classified_diffs(old, new))
@@ -431,12 +438,14 @@ def _with_redacted_diffs(
 
 
 def _diff_exit(request: DiffTreeRequest, differs: bool) -> Exit:
+    """Return exit code 2, `Exit.WAITING`, for a difference if --detailed-exitcode is given."""
     return Exit.WAITING if differs and request.detailed_exitcode else Exit.OK
 
 
 def _diff_with_published(trees: TargetTrees, request: DiffTreeRequest) -> Report:
     published = trees.publication.folder
     tree = trees.tree()
+    # Assume that the unit that owns the tree, if any, publishes it again. `publish_tree` rejects such a tree instead.
     owner = published.index.owner if published.index else None
     update = published_update(tree, published, owner)
     changes = update.changes

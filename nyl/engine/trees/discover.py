@@ -1,4 +1,11 @@
-"""Find Argo CD Applications for `nyl discover`, report their conversion, and write its files."""
+"""Find Argo CD Applications for `nyl discover`, convert each to a Release, and write the files.
+
+For an Application `web`, the conversion writes a *draft*: a Release that reads the same charts and manifests. It
+belongs to a new or existing *target*, the DeploymentTarget of the Application's cluster. The user later *switches* the
+Application to the manifests that nyl renders. See docs/kubernetes/from-argocd.md.
+
+`discover_applications` does all of this in memory, and `write_applications` then creates the files.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
@@ -68,17 +75,19 @@ def discover_applications(workspace: Workspace, request: ApplicationsRequest) ->
         if not documents:
             return DiscoveredApplications()
         existing_problems = tree_problems(session.project, workspace.repository, session.tree)
+        # `convert` calls this to check that its files would not break the project.
         first_new_error = partial(_first_new_error, workspace, session, existing_problems)
         conversion = convert(session, documents, _committed_text(workspace), request.target, first_new_error)
         warnings = (*_application_warnings(conversion.outcomes), *_project_warnings(conversion, request))
     finally:
         session.close()
+    # A document without a name appears only in the warnings, under the name of its file.
     described = [_describe(outcome) for outcome in conversion.outcomes if outcome.document.name]
     return DiscoveredApplications(described, conversion.files, tuple(dict.fromkeys(warnings)))
 
 
 def write_applications(workspace: Workspace, discovered: DiscoveredApplications) -> list[str]:
-    """Create the files, and nyl.toml if there is none. Return their paths."""
+    """Create the files, and nyl.toml if the project's directory has none. Return their paths in the repository."""
     files = dict(discovered.files)
     if files and not (workspace.folder / FILE_NAME).is_file():
         files = {FILE_NAME: NEW_PROJECT, **files}
@@ -99,6 +108,7 @@ def _documents(workspace: Workspace, session: RenderSession, request: Applicatio
 
 
 def _committed_text(workspace: Workspace) -> str:
+    """Return all YAML at HEAD. The conversion redacts secret values, except those that this text already contains."""
     files = yaml_files(workspace.head_files) if workspace.head_files else {}
     return b"\n".join(files.values()).decode(errors="replace")
 
@@ -106,6 +116,7 @@ def _committed_text(workspace: Workspace) -> str:
 def _first_new_error(
     workspace: Workspace, session: RenderSession, existing: Collection[Diagnostic], files: Mapping[str, bytes]
 ) -> Diagnostic | None:
+    """Return an error from creating the files or from validating the project with them, unless it already exists."""
     tree = OverlaidTree(session.tree, files)
     try:
         for path in files:
@@ -121,13 +132,13 @@ def _describe(outcome: ConversionOutcome) -> dict[str, Any]:
     problem = outcome.problem
     reviews: Sequence[ReviewNote] = ()
     if draft:
-        status = "converted" if draft.enabled else "disabled"
+        status = "converted" if draft.enabled else "disabled"  # a disabled Release needs an edit first
         reviews = draft.reviews
     elif problem:
         status = "skipped"
         reviews = [ReviewNote(problem.message, problem.fix, disables=True)]
     else:
-        status = "covered"
+        status = "covered"  # a target already has the Application
     return {
         "name": outcome.document.name,
         "status": status,
@@ -138,7 +149,7 @@ def _describe(outcome: ConversionOutcome) -> dict[str, Any]:
 
 
 def _application_warnings(outcomes: Sequence[ConversionOutcome]) -> Iterator[Diagnostic]:
-    """Yield one warning per distinct problem, with the Applications that have it."""
+    """Yield one warning per distinct problem, with the Applications that have it, and the first one's location."""
     names_by_problem: dict[_Problem, list[str]] = {}
     first_locations: dict[_Problem, Location] = {}
     for outcome in outcomes:
@@ -153,6 +164,7 @@ def _application_warnings(outcomes: Sequence[ConversionOutcome]) -> Iterator[Dia
 
 
 def _problems_of(outcome: ConversionOutcome) -> Iterator[tuple[_Problem, str, Location]]:
+    """Yield each problem of one Application, with the name and location to report."""
     document = outcome.document
     if outcome.problem is not None:
         skipped = _Problem(Code.APPLICATION_SKIPPED, outcome.problem.message, outcome.problem.fix)
@@ -178,11 +190,12 @@ def _project_warnings(conversion: Conversion, request: ApplicationsRequest) -> I
     yield from _url_warnings(conversion.trial, drafts)
     for draft, target in converted:
         has_chart = any(document["kind"] == "HelmChart" for document in draft.documents)
-        declared = target.existing
+        declared = target.existing  # None for a target that the conversion creates
         if has_chart and not (declared and declared.cluster.kube_version):
             cluster = declared.cluster.name if declared else target.name
             message = f"The Cluster {cluster} has no Kubernetes version or APIs, so its charts may render differently."
             yield _review(message, f"run `nyl update cluster {cluster}` before you publish")
+    # Unlike the repository's own files, an export from the cluster can contain secrets that are not in Git yet.
     if request.export:
         yield from _inline_value_warnings(drafts)
     yield from _sync_warnings(conversion)
@@ -195,12 +208,14 @@ def _project_warnings(conversion: Conversion, request: ApplicationsRequest) -> I
 
 
 def _url_warnings(trial: TrialRendering, drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
+    """Warn about this repository's URL. `trial` knows which of the Applications' URLs mean this repository."""
     if trial.assumed_url:
         message = f"Assuming that {trial.assumed_url} is this repository, because its paths exist here."
         yield _review(message, "if it is another repository, run `nyl discover` in a clone of that one")
     for url in {source.url for draft in drafts for source in draft.application.sources}:
         if not trial.is_own(url) or trial.assumed_url or url.startswith("https:"):
             continue
+        # The generated Applications use the URL that is the same in every clone, which turns SSH into HTTPS.
         if shared_url(url) != url:
             message = f"Argo CD reads {url}, but the generated Applications read {shared_url(url)}."
             fix = "allow that URL in Argo CD's credentials and projects, or set the target's `publication.repository`"

@@ -1,4 +1,11 @@
-"""`nyl render`, `nyl diff` and `nyl apply`. See docs/kubernetes/releases.md."""
+"""`nyl render`, `nyl diff` and `nyl apply`, which work on one Release file and use kubectl instead of Argo CD.
+
+With `--target staging`, the Release gets the cluster and the inputs of that *target*, a DeploymentTarget. An input can
+come from the files that the target has already published to its branch. See docs/kubernetes/releases.md.
+
+`nyl apply` lists the Release's objects in a ConfigMap, its *inventory*. An object that is listed there and still
+exists, but that the Release no longer has, is *orphaned*. nyl warns about it, and does not delete it.
+"""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -74,7 +81,7 @@ class _Rendering(Struct, frozen=True):
 
 
 def render(workspace: Workspace, request: ReleaseRequest) -> Report:
-    """Render a Release as a YAML stream.
+    """Render a Release, or a file of plain manifests, as a YAML stream.
 
     Raises rendering errors, NYL-RELEASE-MISSING, NYL-TARGET-UNKNOWN and NYL-OBJECT-MISSING.
     """
@@ -83,7 +90,7 @@ def render(workspace: Workspace, request: ReleaseRequest) -> Report:
 
 
 def diff(workspace: Workspace, request: ReleaseRequest, *, detailed_exitcode: bool) -> Report:
-    """Compare a Release with its cluster using `kubectl diff`.
+    """Compare a Release with its cluster using `kubectl diff`. With `detailed_exitcode`, a difference exits with 2.
 
     Reports kubectl failures as NYL-KUBECTL-FAILED. Raises NYL-KUBECTL-UNAVAILABLE and the errors of `render`.
     """
@@ -100,7 +107,7 @@ def apply(
 ) -> Report:
     """Apply a Release using server-side `kubectl apply`. Errors are the same as for `diff`.
 
-    With `hook_timeout`, wait up to that many seconds for each wave's hooks to succeed.
+    With `hook_timeout`, wait up to that many seconds for the hooks of each Argo CD sync wave to succeed.
     """
     command = _ClusterCommand(workspace, request, KubectlVerb.APPLY)
     applier = Applier(command.cluster, lambda text: workspace.progress(None, text), force_conflicts, hook_timeout)
@@ -113,13 +120,17 @@ def apply(
 
 
 def release_source(workspace: Workspace, session: RenderSession, file: Path, allow_plain: bool = False) -> DirectSource:
-    """Load a Release file from the project or another checkout. Raises NYL-RELEASE-MISSING."""
+    """Load a Release file from the project or another checkout. Raises NYL-RELEASE-MISSING.
+
+    `allow_plain` also accepts a file of plain manifests, without a Release document.
+    """
     path = file.parent.resolve() / file.name
     if not path.is_file():
         raise NylError(
             Code.RELEASE_MISSING, f"{file} does not exist or is not a file.", "specify a file that contains a Release"
         )
     root = workspace.root.resolve()
+    # A file under the root can still belong to a nested repository, which has its own `.git`.
     nearest_checkout = next((parent for parent in path.parents if parent == root or (parent / ".git").exists()), None)
     if nearest_checkout == root:
         return project_source(session, path.relative_to(root).as_posix(), allow_plain)
@@ -145,7 +156,7 @@ def _render_objects(workspace: Workspace, request: ReleaseRequest, allow_plain: 
     untracked_inputs = open_carry_files(workspace)
     with closing(worktree_session(workspace, request.options, untracked_inputs)) as session:
         target = select_target(session.declarations, request.target) if request.target is not None else None
-        declaration = target.target if target else None
+        declaration = target.target if target else None  # `target` also has its cluster and values resolved
         source = release_source(workspace, session, request.file, allow_plain)
         read_published = _published_files_reader(workspace, request, declaration)
         release = render_release(session, source, declaration, choice, read_published)
@@ -171,6 +182,7 @@ def _without_skipped_hooks(rendering: _Rendering) -> _Rendering:
 def _published_files_reader(
     workspace: Workspace, request: ReleaseRequest, target: DeploymentTarget | None
 ) -> Callable[[], PublicationState]:
+    """Return a function that fetches the target's published files. It is called only for a `fromPublication` input."""
     if target is None:
         return _no_published_files
     publication = LazyPublication(workspace, target.publication, request.options.offline)
@@ -235,15 +247,18 @@ class _ClusterCommand:
         self.cluster = LiveCluster(Kubectl(workspace.environ, workspace.folder, workspace.cancellation, context))
 
     def read_cluster(self) -> tuple[list[ClusterObject], Inventory]:
+        """Read the live objects and the Release's inventory, and note the orphaned objects for the report."""
         namespace = self._rendering.namespace or self.cluster.default_namespace()
         objects = self.cluster.resolve(self._rendering.objects, namespace)
         inventory = Inventory(self.cluster, self._rendering.release, namespace, objects)
+        # `others` are the listed objects that are not in `objects`. With --kind, that includes those of other kinds.
         if not self._is_filtered:
             self._orphaned = list(map(str, inventory.others))
         return objects, inventory
 
     @contextmanager
     def keeping_failure_for_report(self) -> Iterator[None]:
+        """Suppress a kubectl failure, and keep it for `report`. A later failure replaces an earlier one."""
         try:
             yield
         except ClusterError as error:

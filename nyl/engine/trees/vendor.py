@@ -1,4 +1,9 @@
-"""`nyl vendor`: store remote rendering dependencies in the project."""
+"""`nyl vendor`: copy the remote files that rendering needs, such as Helm charts, into the project.
+
+The command renders every DeploymentTarget, or *target*, with a *collector*. Rendering reads each remote file through
+that object, which thereby learns what the targets use. `_capture` then writes those files to the vendor directory,
+while `_check` only compares. A *snapshot* is the content of that directory, with one *entry* per remote file.
+"""
 
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -35,7 +40,7 @@ class VendorRequest(Struct, frozen=True):
     """`nyl vendor`."""
 
     check_only: bool = False
-    """Check that the vendor directory is complete, without fetching or writing."""
+    """Check that the vendor directory is complete, without downloading its files or writing."""
     prune: bool = False
     """Delete entries that no target uses."""
     refresh: bool = False
@@ -52,6 +57,7 @@ def vendor(workspace: Workspace, request: VendorRequest) -> Report:
         message = "Vendoring is disabled in nyl.toml."
         fix = 'set `mode = "preferred"` or `mode = "required"` in the [vendor] table of nyl.toml'
         raise NylError(Code.VENDOR_DISABLED, message, fix)
+    # `no_cache` renders every Release again instead of reusing an earlier result.
     options = RenderOptions(offline=request.check_only, refresh=request.refresh, no_cache=True)
     untracked_inputs = open_carry_files(workspace)
     session = worktree_session(workspace, options, untracked_inputs)
@@ -66,7 +72,7 @@ def _capture(workspace: Workspace, session: RenderSession, request: VendorReques
     previous = _read_snapshot(session, ignores_errors=request.refresh)
     upstream = cached_artifacts(session.cache_folder, session.options)
     recorder = Recorder(previous, upstream, is_refreshing=request.refresh)
-    _render_all(workspace, session, recorder).raise_any()
+    _render_all(workspace, session, recorder).raise_any()  # fills `recorder.digests` and `recorder.found`
     entries = planned_entries(previous.entries, recorder.digests, prune=request.prune)
     if workspace.cancelled():
         raise NylError(
@@ -80,7 +86,8 @@ def _capture(workspace: Workspace, session: RenderSession, request: VendorReques
 def _check(workspace: Workspace, session: RenderSession, *, prune: bool) -> Report:
     snapshot = Snapshot.read(session.tree, session.vendor_folder)
     inspection = Inspection(snapshot, CachedArtifacts(session.cache_folder / "artifacts", offline=True))
-    render_errors = _render_all(workspace, session, inspection).diagnostics
+    render_errors = _render_all(workspace, session, inspection).diagnostics  # fills `inspection.used` and `.missing`
+    # Each missing file gets its own error below.
     errors = [error for error in render_errors if error.code is not Code.VENDOR_MISSING]
     errors += _corrupt_entries(snapshot)
     missing = sorted(inspection.missing)
@@ -94,6 +101,7 @@ def _check(workspace: Workspace, session: RenderSession, *, prune: bool) -> Repo
     for key in unused:
         message = f"No target needs {title_of(key)}, which is in the vendor directory {folder}."
         errors.append(_stale(folder, message, "nyl vendor --prune"))
+    # The report lists what the command would change without --check.
     changes = VendorChanges(added=tuple(missing), changed=(), removed=tuple(unused))
     return _report(folder, len(snapshot.entries), changes, diagnostics=tuple(errors))
 
@@ -122,6 +130,7 @@ def _render_all(workspace: Workspace, session: RenderSession, collector: Artifac
     collecting = replace(session, collector=collector)
     try:
         for target in collecting.declarations.targets.values():
+            # A target's inputs can come from its published files, which are read but never vendored.
             open_published = _published_or_cached if session.options.offline else _published
             try:
                 compile_target(collecting, target, partial(open_published, workspace, target.publication))
@@ -137,7 +146,7 @@ def _published(workspace: Workspace, publication: Publication) -> PublishedFolde
 
 
 def _published_or_cached(workspace: Workspace, publication: Publication) -> PublishedFolder:
-    """Read the publication branch, falling back to the cached copy if the remote is unavailable."""
+    """For --check, read the published files as the next rendering would. Use the cache only without the remote."""
     try:
         return _published(workspace, publication)
     except NylError as error:
@@ -147,6 +156,7 @@ def _published_or_cached(workspace: Workspace, publication: Publication) -> Publ
 
 
 def _read_snapshot(session: RenderSession, *, ignores_errors: bool) -> Snapshot:
+    """With `ignores_errors`, a corrupt snapshot counts as empty, so that --refresh can replace it."""
     try:
         return Snapshot.read(session.tree, session.vendor_folder)
     except NylError:
@@ -164,7 +174,7 @@ def _corrupt_entries(snapshot: Snapshot) -> Iterable[Diagnostic]:
 
 
 def _stale(folder: str, sentence: str, command: str) -> Diagnostic:
-    message = sentence[0].upper() + sentence[1:]
+    message = sentence[0].upper() + sentence[1:]  # it can start with an entry's title in lower case
     location = Location(f"{folder}/{INDEX}")
     return Diagnostic(Code.VENDOR_STALE, message, f"run `{command}` and commit the result", location=location)
 
