@@ -171,12 +171,12 @@ def may_be_own(teardown: Teardown) -> bool:
         return False
     env = spec.get("env") or {}
     # `passthrough` and `optional` list variables, or patterns such as `CI_*`, whose values come from the runner.
-    patterns = ("NYL_ENVIRONMENT", *env.get("passthrough", ()), *env.get("optional", ()))
+    varying_variables = ("NYL_ENVIRONMENT", *env.get("passthrough", ()), *env.get("optional", ()))
     command_arguments = arguments(spec["command"])
     teardown_arguments, _is_idempotent = teardown_step(spec)
     lines = (*command_arguments, *teardown_arguments, *teardown.command_lines, *teardown.teardown_lines)
     words = {word for line in lines for word in re.findall(r"\w+", line)}
-    return any(fnmatchcase(word, pattern) for word in words for pattern in patterns)
+    return any(fnmatchcase(word, pattern) for word in words for pattern in varying_variables)
 
 
 def adds_own_claim(corrected: DesiredUnit, recorded: DesiredUnit) -> bool:
@@ -211,6 +211,8 @@ def selects_by_environment(spec: Data, other: Data) -> bool:
 
 def lacks_own_name(teardown: Teardown) -> bool:
     """Return whether the preview's name occurs neither in a teardown's step nor in anything that the step reads."""
+    if teardown.reads("NYL_ENVIRONMENT"):
+        return False
     document = teardown.unit.document
     spec = document.resolved_spec
     env = spec.get("env") or {}
@@ -220,8 +222,7 @@ def lacks_own_name(teardown: Teardown) -> bool:
     read_content = [content for variable, content in content_by_variable.items() if teardown.reads(variable)]
     # Search only the step and what it reads. An unused variable with the preview's name selects no resource.
     step_text = teardown_text({"teardown": spec.get("teardown")})
-    has_name = _has_name(f"{step_text} {read_content}", document.unit.environment)
-    return not has_name and not teardown.reads("NYL_ENVIRONMENT")
+    return not _has_name(f"{step_text} {read_content}", document.unit.environment)
 
 
 def _has_name(text: str, preview: str) -> bool:

@@ -133,18 +133,15 @@ def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
     # The revert may be exact, include other edits, or be partial.
     if not any(edit == undone or edit.is_part_of(undone) or undone.is_part_of(edit) for edit in pending):
         return False
-
-    # The lines must be among those that the run deploys, and that the branch has lost since.
     source = lines_in(changes.source)
-    hunks_to_deploy = _hunks(lines_in(changes.deployed), source)
-    lost_hunks = _hunks(after, source)
-    for to_deploy, lost in product(hunks_to_deploy, lost_hunks):
-        if not to_deploy.may_be_undone_by(lost):
-            continue
-        to_deploy_but_lost = to_deploy.edit.shared_with(lost.edit)
-        if undone.overlaps(to_deploy_but_lost):
-            return True
-    return False
+    withdrawn_edits = _withdrawn_edits(lines_in(changes.deployed), source, later=after)
+    return any(undone.overlaps(edit) for edit in withdrawn_edits)
+
+
+def _withdrawn_edits(deployed: list[bytes], source: list[bytes], later: list[bytes]) -> Iterator[_Edit]:
+    for to_deploy, missing_later in product(_hunks(deployed, source), _hunks(later, source)):
+        if to_deploy.may_be_undone_by(missing_later):
+            yield to_deploy.edit.shared_with(missing_later.edit)
 
 
 def _hunks(other: list[bytes], source: list[bytes]) -> Iterator[_Hunk]:

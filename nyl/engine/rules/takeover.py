@@ -188,40 +188,41 @@ class Takeover(Struct, dict=True):
         self._note_for_report(newest, decision)
         if decision.fate in _LEAVES_UNCERTAINTY:
             self._warn_late(earlier, key, observed)
-        if newest.unit in self._unfinished and not is_outdated:
-            self.recovered.add(newest.unit)
+        # An outdated entry changes the state only if it is a --local result that contradicts the remote one.
+        if is_outdated and decision.fate is not ImportOutcome.UNCERTAIN:
+            return None
 
-        # An outdated entry must leave no trace in the documents, so they come from the newest one that is not outdated.
-        # If all are outdated, the documents are needed only if a local result contradicts the remote one.
         desired = snapshot.desired.get(unit)
         valid_entries = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(valid_entries or entries, desired, observed)
-        if not is_outdated:
-            documents = self._imported_documents(entry, decision, desired, observed)
-        elif decision.fate is ImportOutcome.UNCERTAIN:
+        documents: ImportedDocuments | None
+        if is_outdated:
             documents = self._contested_documents(entry, decision, desired, observed)
         else:
-            documents = None
-        if documents is not None:
-            self.touched.add(unit)
-            if entry.approval is not None and decision.fate is not ImportOutcome.DROPPED:
-                self.approvals[unit] = entry.approval
+            documents = self._imported_documents(entry, decision, desired, observed)
+        if documents is None:
+            return None
+        self.touched.add(unit)
+        if entry.approval is not None and decision.fate is not ImportOutcome.DROPPED:
+            self.approvals[unit] = entry.approval
         return documents
 
     def _is_outdated(self, entry: DeadRunEntry) -> bool:
         return entry.unit in self.newer.get(entry.run, ())
 
     def _note_for_report(self, entry: DeadRunEntry, decision: ImportDecision) -> None:
-        lists = {
-            ImportOutcome.IMPORTED: self.imported,
-            ImportOutcome.UNCERTAIN: self.recovered,
-            ImportOutcome.REMOVED: self.removed,
-        }
-        if decision.fate in lists:
-            lists[decision.fate].add(entry.unit)
-        if decision.fate is ImportOutcome.REMOVED and entry.checkpoint is not None:
-            self.incomplete |= {entry.unit: entry.checkpoint.incomplete} if entry.checkpoint.incomplete else {}
-            self.confirmed |= {entry.unit: entry.checkpoint.confirmed} if entry.checkpoint.confirmed else {}
+        unit = entry.unit
+        was_interrupted = unit in self._unfinished and not self._is_outdated(entry)
+        if decision.fate is ImportOutcome.UNCERTAIN or was_interrupted:
+            self.recovered.add(unit)
+        if decision.fate is ImportOutcome.IMPORTED:
+            self.imported.add(unit)
+        if decision.fate is ImportOutcome.REMOVED:
+            self.removed.add(unit)
+            if entry.checkpoint is not None and entry.checkpoint.incomplete:
+                self.incomplete[unit] = entry.checkpoint.incomplete
+            if entry.checkpoint is not None and entry.checkpoint.confirmed:
+                self.confirmed[unit] = entry.checkpoint.confirmed
         if decision.superseded:
             self.warnings.append(_superseded_warning(self.environment, entry, decision))
         if decision.fate is ImportOutcome.LATE:
@@ -238,25 +239,26 @@ class Takeover(Struct, dict=True):
         document = _with_stored_hold(entry.document, desired)
         if decision.fate is ImportOutcome.DROPPED:
             # A new incarnation keeps its uid even though its result is dropped.
-            created = document is not None and (desired is None or desired.unit.uid is None)
-            return ImportedDocuments(document) if created else None
+            is_new = desired is None or desired.unit.uid is None
+            return ImportedDocuments(document) if is_new and document is not None else None
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
-            # `attempts` describes the executions since one receipt, and is ignored as void with any other. That may be
-            # an earlier dead run's receipt, whereas the unit keeps its stored one. If so, rebuild the start record.
-            if document and document.attempts and without_void_attempts(document, observed).attempts is None:
-                document = start_record(document, desired, observed)
-            return ImportedDocuments(document, self._uncertain(entry, decision.reason, observed))
+            if document is not None:
+                document = _with_valid_attempts(document, desired, observed)
+            return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))
         return ImportedDocuments(document, entry.checkpoint)
 
     def _contested_documents(
         self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
         """Keep the remote's documents of a unit that also has a result from a --local run, and make it uncertain."""
-        document = desired if desired is not None and desired.unit.uid else _with_stored_hold(entry.document, desired)
-        executed = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
-        return ImportedDocuments(document, self._uncertain(executed, decision.reason, observed))
+        remote_has_unit = desired is not None and desired.unit.uid
+        document = desired if remote_has_unit else _with_stored_hold(entry.document, desired)
+        unfinished = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
+        return ImportedDocuments(document, self._uncertain_checkpoint(unfinished, decision.reason, observed))
 
-    def _uncertain(self, entry: DeadRunEntry, reason: str, observed: ObservedUnit | None) -> Checkpoint | None:
+    def _uncertain_checkpoint(
+        self, entry: DeadRunEntry, reason: str, observed: ObservedUnit | None
+    ) -> Checkpoint | None:
         identity = _identity(entry, observed)
         if identity is None or self.at is None:
             return None
@@ -321,14 +323,8 @@ def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit |
     `key` is the unit's current execution key, or None if it is blocked, held or deselected. `recorded` is its observed
     state. `newer` is true if that has changed since the dead run read it, so that the entry is outdated.
     """
-    # A dead run's result never replaces one that was recorded after the run read the state.
-    if newer and _resolves_uncertainty(entry.checkpoint, recorded):
-        return ImportDecision(ImportOutcome.LATE)
-    if newer and entry.is_local and contradicts(entry.checkpoint, recorded):
-        reason = f"it has a result from the local run {entry.run}, and another one from a run on the remote"
-        return ImportDecision(ImportOutcome.UNCERTAIN, reason)
     if newer:
-        return ImportDecision(ImportOutcome.DROPPED)
+        return _decide_outdated(entry, recorded)
     if entry.checkpoint is None and _is_unpermitted_deletion(entry.document):
         return ImportDecision(ImportOutcome.DROPPED)  # the run only planned a teardown that it could not apply
     # With a start record but no result, the tool may have done all, some or none of its work.
@@ -446,6 +442,13 @@ def _entry_to_import(
     return replace(newest, document=without_start(newest.document, desired, observed))
 
 
+def _with_valid_attempts(
+    document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
+) -> DesiredUnit:
+    follows_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
+    return start_record(document, desired, observed) if follows_other_receipt else document
+
+
 def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:
     return document is not None and document.deletion is not None and not is_permitted(document)
 
@@ -504,6 +507,15 @@ def _resolves_uncertainty(checkpoint: Checkpoint | None, observed: ObservedUnit 
 def _interruption_reason(entry: DeadRunEntry) -> str:
     doing = "tearing it down" if entry.work is Work.TEARDOWN else "executing it"
     return f"run {entry.run} was {doing} {entry.ending.value}"
+
+
+def _decide_outdated(entry: DeadRunEntry, recorded: ObservedUnit | None) -> ImportDecision:
+    if _resolves_uncertainty(entry.checkpoint, recorded):
+        return ImportDecision(ImportOutcome.LATE)
+    if entry.is_local and contradicts(entry.checkpoint, recorded):
+        reason = f"it has a result from the local run {entry.run}, and another one from a run on the remote"
+        return ImportDecision(ImportOutcome.UNCERTAIN, reason)
+    return ImportDecision(ImportOutcome.DROPPED)
 
 
 def _decide_teardown(checkpoint: Checkpoint) -> ImportDecision:

@@ -191,7 +191,7 @@ _OBSTACLES = (
     TeardownStatus.UNREADY,
     TeardownStatus.BROKEN,
 )
-_QUEUES = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
+_WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
 class TeardownIntent(Struct, frozen=True):
@@ -225,30 +225,31 @@ def decide_teardown(
 
     document = facts.document
     subject = _approval_subject(facts)
-    approval_missing = missing_approval(subject, approval, _need_of_approval(facts)) if needs_approvals else None
+    approval_wait = missing_approval(subject, approval, _approval_requirement(facts)) if needs_approvals else None
     # A mistyped selector removes units too, so a change to the source alone never starts a teardown.
     needs_allow_teardown = not is_permitted(document)
     needed_options = GrantedOptions(
-        approval=approval_missing is not None,
+        approval=approval_wait is not None,
         teardown=needs_allow_teardown,
         has_plan=facts.has_plan or facts.replanned is not None,
         inputs=incarnation_digest(document),
     )
-    if stop := facts.review.stop:
-        return replace(_unapproved(stop), grant=needed_options if stop.lifted_by else None)
+    if refusal := facts.review.stop:
+        options_can_help = refusal.lifted_by is not None
+        return replace(_unapproved(refusal), grant=needed_options if options_can_help else None)
+
     # A teardown that has started continues even if it will be incomplete.
     may_be_incomplete = allow_incomplete or is_in_progress(document)
     if needs_allow_teardown and not allow_teardown:
-        reason = approval_missing.text if approval_missing else ""
-        decision = _waiting(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, reason)
+        reason = approval_wait.text if approval_wait else ""
+        decision = _wait_for_started_teardown(facts) or TeardownDecision(TeardownStatus.UNPERMITTED, reason)
     elif document.readiness and not may_be_incomplete:
         decision = _unready(document)
-    elif approval_missing is not None:
-        decision = _unapproved(approval_missing)
+    elif approval_wait is not None:
+        decision = _unapproved(approval_wait)
     else:
-        given = approval if approval_covers(subject, approval) else None
-        reason = Clauses(_waiting_reason(facts), _declared_again(facts))
-        decision = _behind(facts) or TeardownDecision(TeardownStatus.READY, reason, approval=given)
+        valid_approval = approval if approval_covers(subject, approval) else None
+        decision = _wait_for_consumers(facts) or _ready(facts, valid_approval)
     return replace(decision, limit=facts.review.limit, grant=needed_options)
 
 
@@ -285,13 +286,13 @@ def protected_producers(
 
     `order` lists producers first, and `foreign` has each unit's producers in other environments.
     """
-    protected: dict[str, tuple[str, ...]] = {}
+    protects: dict[str, tuple[str, ...]] = {}
     for unit in order:
-        remaining = sorted(need for need in needs[unit] if need in torn_down or need in protected)
-        remaining += (foreign or {}).get(unit, ())
-        if unit in keeping and remaining:
-            protected[unit] = tuple(remaining)
-    return protected
+        producers = sorted(need for need in needs[unit] if need in torn_down or need in protects)
+        producers += (foreign or {}).get(unit, ())
+        if unit in keeping and producers:
+            protects[unit] = tuple(producers)
+    return protects
 
 
 def queued_deletions(decisions: Mapping[str, TeardownDecision]) -> frozenset[str]:
@@ -312,7 +313,7 @@ def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: L
     `wish` has the command's options. `effect` is the unit's deletion policy, which only `nyl teardown --all` obeys.
     """
     if document.unit.uid is None:
-        return _without_incarnation(document, wish)
+        return _with_hold_only(document, wish)
     lifecycle = LifecycleState.HELD if document.lifecycle is LifecycleState.HELD else LifecycleState.DELETING
     return replace(document, lifecycle=lifecycle, deletion=_requested_deletion(document, wish, effect))
 
@@ -346,7 +347,7 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
         waiting = {
             name
             for name, decision in decisions.items()
-            if decision.status in _QUEUES and blocked.intersection(decision.others)
+            if decision.status in _WAITS_FOR_CONSUMERS and blocked.intersection(decision.others)
         }
         if waiting <= blocked:
             return frozenset(blocked - unrequested)
@@ -368,7 +369,7 @@ def _decide_without_teardown(facts: TeardownFacts) -> TeardownDecision:
     if facts.review.stop is not None:
         return _unapproved(facts.review.stop)
     status = TeardownStatus.RETAIN if facts.effect is LeavingEffect.RETAIN else TeardownStatus.RELEASE
-    return _behind(facts) or TeardownDecision(status)
+    return _wait_for_consumers(facts) or TeardownDecision(status)
 
 
 def _approval_subject(facts: TeardownFacts) -> ApprovalSubject:
@@ -408,15 +409,15 @@ def _used_by(users: Sequence[Dependent]) -> TeardownDecision:
     )
 
 
-def _behind(facts: TeardownFacts) -> TeardownDecision | None:
-    waiting = _waiting(facts)
-    if waiting is None and facts.consumers:
-        named = ", ".join(facts.consumers)
-        return TeardownDecision(TeardownStatus.BEHIND, f"waits for {named}", facts.consumers)
-    return waiting
+def _wait_for_consumers(facts: TeardownFacts) -> TeardownDecision | None:
+    if facts.waiting:
+        return _wait_for_started_teardown(facts)
+    if not facts.consumers:
+        return None
+    return TeardownDecision(TeardownStatus.BEHIND, f"waits for {', '.join(facts.consumers)}", facts.consumers)
 
 
-def _waiting(facts: TeardownFacts) -> TeardownDecision | None:
+def _wait_for_started_teardown(facts: TeardownFacts) -> TeardownDecision | None:
     if not facts.waiting:
         return None
     named = ", ".join(facts.waiting)
@@ -442,7 +443,7 @@ def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
     return TeardownDecision(TeardownStatus.FAILED if has_failed else TeardownStatus.UNCERTAIN, condition.reason)
 
 
-def _need_of_approval(facts: TeardownFacts) -> Stop | None:
+def _approval_requirement(facts: TeardownFacts) -> Stop | None:
     """A started teardown needs no new approval, unless a person has since repaired the unit with `nyl exec`."""
     if repair := repair_of(facts.observed):
         return approval_stop(Cause.REPAIRED, repair_approval_reason(repair))
@@ -453,6 +454,11 @@ def _unready(document: DesiredUnit) -> TeardownDecision:
     return TeardownDecision(
         TeardownStatus.UNREADY, f"its teardown would be incomplete: {'; '.join(document.readiness)}"
     )
+
+
+def _ready(facts: TeardownFacts, approval: Consent | None) -> TeardownDecision:
+    reason = Clauses(_waiting_reason(facts), _advice_if_declared(facts))
+    return TeardownDecision(TeardownStatus.READY, reason, approval=approval)
 
 
 def _waiting_reason(facts: TeardownFacts) -> str:
@@ -468,14 +474,14 @@ def _waiting_reason(facts: TeardownFacts) -> str:
     return Clauses(teardown_trigger(deletion.reason)) if deletion else "teardown"
 
 
-def _declared_again(facts: TeardownFacts) -> str:
+def _advice_if_declared(facts: TeardownFacts) -> str:
     deletion = facts.document.deletion
     if not facts.declared or deletion is None or deletion.requested is not None:
         return ""
     return how_to_keep(facts.document)
 
 
-def _without_incarnation(document: DesiredUnit, wish: TeardownIntent) -> DesiredUnit:
+def _with_hold_only(document: DesiredUnit, wish: TeardownIntent) -> DesiredUnit:
     """Such a unit has nothing to tear down, so it only gets the hold that follows --hold or --all."""
     if not (wish.hold or wish.everything) or document.lifecycle is LifecycleState.HELD:
         return document
@@ -493,21 +499,19 @@ def _requested_deletion(document: DesiredUnit, wish: TeardownIntent, effect: Lea
     hold = (wish.everything and is_declared) or wish.hold or had_hold
 
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:
-        # Keep the first request, unless this one adds the hold, which takes its author and reason from the request.
-        adds_hold = hold and not had_hold
-        request = previous.requested
-        if request is None or adds_hold:
-            request = wish.requested
-        request = replace(request, confirm_removed=_confirmed(wish.requested, previous.requested))
-        return replace(previous, requested=request, hold=hold)
+        return _with_repeated_request(previous, wish.requested, hold=hold)
     keeps_resources = wish.everything and effect is not LeavingEffect.TEARDOWN
     intent = DeletionIntent.RETAIN if keeps_resources else DeletionIntent.TEARDOWN
     return Deletion(_deletion_reason(wish, owned=owned), intent, requested=wish.requested, hold=hold)
 
 
-def _confirmed(now: TeardownRequested, before: TeardownRequested | None) -> bool:
-    """Return whether either request has --confirm-removed: the resources that the teardown waits for are deleted."""
-    return now.confirm_removed or (before is not None and before.confirm_removed)
+def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: bool) -> Deletion:
+    first = deletion.requested
+    adds_hold = hold and not deletion.hold
+    # A hold takes its author and reason from the request, so a request that adds the hold replaces the first one.
+    kept = new if first is None or adds_hold else first
+    confirm_removed = new.confirm_removed or (first is not None and first.confirm_removed)
+    return replace(deletion, requested=replace(kept, confirm_removed=confirm_removed), hold=hold)
 
 
 def _deletion_reason(wish: TeardownIntent, *, owned: bool) -> DeletionReason:

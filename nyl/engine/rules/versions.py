@@ -137,14 +137,17 @@ def standing_failure(
     failures = [result for result in newest.values() if result.failed]
     stored_pass = next((result for result in passes if result.attestation == stored), None)
     for failure in failures[:_COMPARED_FAILURES]:
-        if not _inherits(commit, position, failure, passes, contains):
-            continue
-        if stored_pass is None or not stored_pass.is_newer_than(failure):
-            return failure
-        # A test unit without `dependsOn` keeps its pass when the bad change returns, so the inputs must differ too.
-        if not differ(stored_pass, failure):
+        is_inherited = _inherits(commit, position, failure, passes, contains)
+        if is_inherited and not _is_cleared_by(stored_pass, failure, differ):
             return failure
     return None
+
+
+def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, differ: Differ) -> bool:
+    if stored_pass is None or not stored_pass.is_newer_than(failure):
+        return False
+    # A test unit without `dependsOn` keeps its pass when the bad change returns, so the inputs must differ too.
+    return differ(stored_pass, failure)
 
 
 def _inherits(
@@ -211,13 +214,13 @@ def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: 
     rejected: tuple[RejectedVersion, ...] = ()
     for record in records:
         recent.append(record)
-        stored = record.rollback_summary
+        summary = record.rollback_summary
         # Compare the sequence too: in a rollback, an earlier nyl copies the summary of the record that it restores.
-        if stored and (stored.sequence, stored.source, stored.paths) == (record.sequence, source, paths):
-            rejected = stored.rejected
+        if summary and (summary.sequence, summary.source, summary.paths) == (record.sequence, source, paths):
+            rejected = summary.rejected
             break
-    for before, record in pairwise(reversed(recent)):
-        rejected = _rejected_after(record, Version.of(before), rejected)
+    for previous, record in pairwise(reversed(recent)):
+        rejected = _rejected_after(record, replaced=Version.of(previous), rejected=rejected)
     return RollbackSummary(recent[0].sequence if recent else 0, source, paths, rejected)
 
 

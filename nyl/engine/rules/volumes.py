@@ -73,9 +73,11 @@ def deploys_promoted_rollback(records: Collection[PromotionRecord], source_path:
     only until a run has used it and another path has made an ordinary promotion, such as 3.
     """
     last_ordinary = max((each.sequence for each in records if not each.rollback), default=0)
-    ended_up_to = min(applied, last_ordinary)
-    rollbacks = [each for each in records if each.rollback]
-    return any(each.path == source_path or each.sequence > ended_up_to for each in rollbacks)
+    for rollback in (each for each in records if each.rollback):
+        has_ended = rollback.sequence <= applied and rollback.sequence <= last_ordinary
+        if rollback.path == source_path or not has_ended:
+            return True
+    return False
 
 
 def loss_text(changes: Sequence[ResourceChange]) -> str:
