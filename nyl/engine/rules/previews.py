@@ -5,16 +5,16 @@ unreviewed, so its Command may manage the resources of a declared environment, s
 run `createdb shop`, removing the preview must not run `dropdb shop`. With `shop-$NYL_ENVIRONMENT` in both steps, it
 must. Claims settle this elsewhere. For a Command without claims, this module guesses from the steps' text.
 
-To remove a preview, `removal/preview_teardowns.py` handles each Command as follows:
-
-1. `versions_to_tear_down` lists its executions that may have created resources.
-2. It skips the teardown of an execution without claims in two cases:
-   * `owner_of` finds the same resources in a declared environment. `may_have_owner` is a cheap check before that.
-   * `may_be_foreign`: a failed push changed the teardown, and `lacks_own_name` finds no `pr-7` in the new one.
-3. If that would skip the recorded teardown although the resources `may_be_own`, it keeps the preview and asks the user.
-
 A "document" is a stored unit. Its `spec` may refer to other units' outputs, and its `resolved_spec` has their values.
-Its "teardown inputs" are the fields `teardown`, `values` and `env`.
+Its "teardown inputs" are the fields `teardown`, `values` and `env`. A Command's "recorded" document is normally that of
+its last success. Each execution that has failed since then has a document too.
+
+To remove `pr-7`, `removal/preview_teardowns.py` asks these questions. The last three apply only without claims:
+
+1. Which documents may have created resources? See `versions_to_tear_down`.
+2. Would a document's teardown delete the resources of `dev`? If `owner_of` finds such an owner, it is skipped.
+3. Did a failed execution change the teardown without mentioning `pr-7`? If so (`may_be_foreign`), it is skipped too.
+4. Could a skipped teardown be needed after all? If so (`may_be_own`), nyl keeps the preview and asks the user.
 """
 
 import re
@@ -33,7 +33,7 @@ from nyl.units.commands.steps import arguments, teardown_step
 
 
 class TeardownVersion(Struct, frozen=True):
-    """One teardown to run. If it fails without `must_succeed`, the removal only reports possible leftovers."""
+    """One teardown to run. If `must_succeed` is false, its failure is only reported as possible leftovers."""
 
     document: DesiredUnit
     must_succeed: bool = True
@@ -77,11 +77,11 @@ class Teardown(Struct, frozen=True):
         return both_steps_read(self._spec_with_files, variable)
 
     def selects_by(self, variable: str, other: Data) -> bool:
-        """Return whether a variable, such as NYL_UNIT, can give this Command other resources than the spec `other`.
+        """Return whether a variable separates this Command's resources from those of the spec `other`.
 
-        The teardown must read it, and the command must depend on it too, through the variable or through a template.
+        NYL_UNIT does so if both Commands run `createdb $NYL_UNIT`, and tear down with `dropdb $NYL_UNIT`.
         """
-        # If the commands differ, a template may have written the name into them, as in `createdb pr-7`.
+        # A template may have put the name into `command`, as in `createdb pr-7`. Then only the teardown must read it.
         if self.unit.document.spec.get("command") != other.get("command"):
             return self.reads(variable)
         return self.reads_in_both_steps(variable)
@@ -98,10 +98,10 @@ class Teardown(Struct, frozen=True):
 def versions_to_tear_down(
     unit: DeployedScript, has_other_files: Callable[[DesiredUnit], bool]
 ) -> list[TeardownVersion]:
-    """Return a Command's recorded document, then the failed executions that may have other resources, newest first.
+    """Return the teardowns to run: the recorded one, then those of failed executions, newest first.
 
-    Failed executions are torn down too, because no operator cleans up after a preview. `has_other_files` returns
-    whether the steps' files differ between such an execution and the recorded document.
+    A failed execution is included if it may have created other resources, because no operator cleans up after a
+    preview. `has_other_files` returns whether its teardown's files differ from those in the recorded commit.
     """
     recorded = unit.document
     versions = [TeardownVersion(recorded)] if "teardown" in recorded.spec else []
@@ -110,15 +110,15 @@ def versions_to_tear_down(
         if "teardown" not in failed.spec:
             continue
         if _may_declare_other_resources(failed, recorded) or has_other_files(failed):
-            # Its script may be broken, and it often deletes the same resources again.
+            # This teardown may fail: its script may be broken, and often deletes the same resources again.
             versions.append(TeardownVersion(failed, must_succeed=False))
     return versions
 
 
 def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Diagnostic | None:
-    """Warn after a deployment if a Command has succeeded as `unit`, with other teardown inputs than it had `before`.
+    """Warn if a deployment has changed a Command's teardown inputs. `unit` has just succeeded, and replaces `before`.
 
-    The success makes nyl forget the earlier executions, so their teardowns never run.
+    A success makes nyl forget the earlier executions, so their teardowns never run.
     """
     document = before.document
     if not may_exist(document, before.observed):
@@ -126,7 +126,7 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
     failed_executions = attempts_of(document, before.observed).versions
     for earlier in (document, *failed_executions):
         is_replaced = "teardown" in earlier.spec and teardown_inputs(earlier.spec) != teardown_inputs(unit.spec)
-        # If both have claims, a dropped claim makes the preview run the old teardown before it deploys.
+        # Claims need no warning: if one is dropped, the preview runs the old teardown before it deploys.
         if not is_replaced or have_claims(earlier.spec, unit.spec):
             continue
         commit = earlier.source_commit[:12]
@@ -146,11 +146,11 @@ def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Dia
 
 
 def may_have_owner(teardown: Teardown) -> bool:
-    """Return whether `owner_of` is worth calling. Its argument requires a fetch of every declared environment."""
+    """Return whether to call `owner_of`, for which the caller must fetch every declared environment's state."""
     # The outputs may turn out to equal those of a declared Command.
     if teardown.unit.outputs:
         return True
-    # A name that only the teardown reads does not show that the command created separate resources.
+    # If `command` does not read NYL_ENVIRONMENT too, it may have created the same resources as in `dev`.
     if teardown.reads("NYL_ENVIRONMENT") and not teardown.reads_in_both_steps("NYL_ENVIRONMENT"):
         return True
     return lacks_own_name(teardown)
@@ -162,7 +162,7 @@ def owner_of(teardown: Teardown, declared: Iterable[DeployedScript]) -> UnitAddr
 
 
 def may_be_own(teardown: Teardown) -> bool:
-    """Return whether a Command whose teardown would be skipped mentions a variable that may differ in a preview.
+    """Return whether a Command's steps mention a variable that may give the preview its own resources.
 
     The variable may be only a tag or a credential, so this is a reason to ask the user, and never a reason to delete.
     """
@@ -190,9 +190,9 @@ def adds_own_claim(corrected: DesiredUnit, recorded: DesiredUnit) -> bool:
 
 
 def may_be_foreign(failed: Teardown, recorded: DesiredUnit) -> bool:
-    """Return whether a failed push changed the teardown to one that nothing ties to the preview.
+    """Return whether a failed execution has a new teardown that does not mention the preview's name.
 
-    Such a push often fails because it names resources that already exist.
+    Such an execution often fails because it names resources that already exist, and that the preview does not own.
     """
     document = failed.unit.document
     is_changed = teardown_inputs(document.resolved_spec) != teardown_inputs(recorded.resolved_spec)
@@ -251,7 +251,7 @@ def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
     own = teardown.unit.document
     if own.resolved_spec.get("workingDir") != declared.resolved_spec.get("workingDir"):
         return True
-    # Unlike the caller's `selects_by_environment`, this also searches the steps' files.
+    # The caller has only searched the specs for this variable. `selects_by` also searches the steps' files.
     if teardown.selects_by("NYL_ENVIRONMENT", declared.spec):
         return True
     if own.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):

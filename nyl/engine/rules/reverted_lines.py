@@ -10,7 +10,7 @@ A run should not deploy a change that its branch has since reverted. Suppose tha
 The file now equals none of its earlier contents, so comparing whole files misses the revert. But the later commit
 removes and adds the same lines that the pending one added and removed.
 
-`reverted_lines` reads each file and spec field that the later commit edits as a list of lines. `_is_reverted` asks:
+`reverted_lines` checks each file and spec field that the later commit edits. `_is_reverted` asks two questions:
 
 1. Is the later edit the opposite of a pending one, wherever the lines are?
 2. Are they the very lines that the run would deploy? Their position distinguishes the `enabled = true` of one resource
@@ -75,14 +75,15 @@ class _Edit(Struct, frozen=True):
 
 
 class _Hunk(Struct, frozen=True):
-    """Adjacent lines of an edit that leads from another commit to the source commit. They are `source[start:end]`."""
+    """One block of a diff from any other commit to the source commit. Its resulting lines are `source[start:end]`."""
 
     edit: _Edit
     start: int
     end: int
 
     def may_be_undone_by(self, other: "_Hunk") -> bool:
-        """Return whether the hunks overlap or touch. A removed resource or list item may be restored anywhere."""
+        """Return whether `other` is in a position where it could undo this hunk."""
+        # A removed resource or list item may be restored anywhere. Other hunks must overlap or touch.
         is_removal = self.start == self.end
         return is_removal or (self.start <= other.end and other.start <= self.end)
 
@@ -105,9 +106,10 @@ def reverted_lines(changes: Changes, read: Callable[[str], bytes]) -> tuple[str,
 
 
 def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
-    """Yield each file that both the later commit and the run change, as its key and its key in the source commit.
+    """Yield each file that the later commit edits, and that differs between the deployed and the source commit.
 
-    A file that may have been renamed is yielded once for each possible former key.
+    Each pair has the file's key in the later commit and in the source commit. These differ if the file was renamed in
+    between, and then every possible former key is yielded.
     """
     before, after = (version.files for version in changes.later)
     source = changes.source.files
@@ -127,7 +129,7 @@ def _edited_files(changes: Changes) -> Iterator[tuple[_FileKey, _FileKey]]:
 def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
     """Return whether the later commit undoes a pending change in one file or field."""
     before, after = map(lines_in, changes.later)
-    # Read backwards, a revert is the edit that it undoes.
+    # Invert the later edit. If that was a revert, `undone` matches the pending edit.
     undone = _Edit.between(before=after, after=before)
     pending = (_Edit.between(lines_in(old), lines_in(new)) for old, new in changes.pending)
     # The revert may be exact, include other edits, or be partial.
@@ -139,6 +141,10 @@ def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
 
 
 def _withdrawn_edits(deployed: list[bytes], source: list[bytes], later: list[bytes]) -> Iterator[_Edit]:
+    """Yield the edits that the run would deploy, but that the later commit no longer has.
+
+    In the module's example, `size = 1` -> `size = 2` is in the diff to `source` from both `deployed` and `later`.
+    """
     for to_deploy, missing_later in product(_hunks(deployed, source), _hunks(later, source)):
         if to_deploy.may_be_undone_by(missing_later):
             yield to_deploy.edit.shared_with(missing_later.edit)

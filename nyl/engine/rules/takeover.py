@@ -7,8 +7,9 @@ Suppose that a run is killed after it has deployed `db`, and while it executes `
 2. The run calls `Takeover.settle` for each unit. Here, to "settle" a unit means to import its entries.
 3. That asks `decide_import` for the outcome, and returns the "documents", the unit's desired and observed records.
 
-A result that arrives after its unit was marked uncertain is not applied. It is kept as "evidence" on a separate Git
-ref, where `rules.evidence` lists it for `nyl recover`.
+An entry is "outdated" if the unit's state has changed since the dead run read it. Its result is then not applied.
+If the unit was marked uncertain in the meantime, the entry's result is "late". A late result is kept as "evidence" on a
+separate Git ref, where `rules.evidence` lists it for `nyl recover`.
 
 See docs/operations/recovery.md.
 """
@@ -82,7 +83,7 @@ class DeadRunEntry(Struct, frozen=True):
 
     @property
     def waits_for_key(self) -> bool:
-        """Whether the import needs the unit's current key. New inputs supersede a success or a retryable failure."""
+        """Whether the import must wait for the unit's current key, which decides if this result still applies."""
         if self.checkpoint is None or self.work is Work.TEARDOWN:
             return False
         condition = self.checkpoint.observed.condition
@@ -111,7 +112,7 @@ class ImportOutcome(Enum):
 
 
 class ImportDecision(Struct, frozen=True):
-    """An import decision. `reason` explains an uncertain outcome that has no recorded condition."""
+    """How to import an entry. `reason` is set if the import itself makes the unit uncertain, and explains why."""
 
     fate: ImportOutcome
     reason: str = ""
@@ -140,11 +141,11 @@ class Takeover(Struct, dict=True):
     breaks: tuple[Break, ...] = ()
     """The records of operators who broke a run's lease."""
     newer: Mapping[str, frozenset[str]] = {}
-    """Run -> units whose state has changed since that run read it. Its entries for them are "outdated"."""
+    """Run -> the units for which its entries are outdated."""
     imported: set[str] = field(default_factory=set)
     """Units whose receipt comes from a dead run."""
     recovered: set[str] = field(default_factory=set)
-    """Units that a dead run left uncertain, even if a later one finished them. Reports list them under this name."""
+    """Units that a dead run left uncertain, even if a later one finished them. Reports list them as `recovered`."""
     removed: set[str] = field(default_factory=set)
     """Units whose teardown a dead run completed."""
     incomplete: dict[str, str] = {}
@@ -193,6 +194,7 @@ class Takeover(Struct, dict=True):
             return None
 
         desired = snapshot.desired.get(unit)
+        # Outdated entries must leave no trace in the documents, so they are used only if there is no other entry.
         valid_entries = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(valid_entries or entries, desired, observed)
         documents: ImportedDocuments | None
@@ -238,10 +240,11 @@ class Takeover(Struct, dict=True):
     ) -> ImportedDocuments | None:
         document = _with_stored_hold(entry.document, desired)
         if decision.fate is ImportOutcome.DROPPED:
-            # A new incarnation keeps its uid even though its result is dropped.
+            # If the dead run created the unit, import its document anyway, so that the unit keeps its uid.
             is_new = desired is None or desired.unit.uid is None
             return ImportedDocuments(document) if is_new and document is not None else None
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
+            # The dead run did not record this uncertainty, so a new checkpoint replaces any that it has.
             if document is not None:
                 document = _with_valid_attempts(document, desired, observed)
             return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))
@@ -250,7 +253,7 @@ class Takeover(Struct, dict=True):
     def _contested_documents(
         self, entry: DeadRunEntry, decision: ImportDecision, desired: DesiredUnit | None, observed: ObservedUnit | None
     ) -> ImportedDocuments:
-        """Keep the remote's documents of a unit that also has a result from a --local run, and make it uncertain."""
+        """Make a unit uncertain because a --local result contradicts the remote's. Prefer the remote's documents."""
         remote_has_unit = desired is not None and desired.unit.uid
         document = desired if remote_has_unit else _with_stored_hold(entry.document, desired)
         unfinished = replace(entry, document=document, checkpoint=None, key=document.execution_key if document else "")
@@ -302,7 +305,7 @@ def inherited_entries(runs: Mapping[str, RunRef], breaks: Iterable[Break]) -> di
 
 def sort_runs(runs: Mapping[str, RunRef]) -> list[str]:
     """Sort runs oldest first, placing each after the runs that it took over from."""
-    # `after` grows with each takeover, so it orders the runs without relying on their runners' clocks.
+    # `after` lists the runs that a run took over from. Its length orders the runs without relying on any clock.
     return sorted(runs, key=lambda run: (len(runs[run].record.after), run))
 
 
@@ -320,8 +323,8 @@ def reconciled_commits(runs: Mapping[str, RunRef]) -> list[str]:
 def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit | None, newer: bool) -> ImportDecision:
     """Decide how to import an entry.
 
-    `key` is the unit's current execution key, or None if it is blocked, held or deselected. `recorded` is its observed
-    state. `newer` is true if that has changed since the dead run read it, so that the entry is outdated.
+    `key` is the unit's current execution key, or None if the unit is blocked, held or deselected. `recorded` is the
+    unit's observed state. `newer` is true if the entry is outdated.
     """
     if newer:
         return _decide_outdated(entry, recorded)
@@ -426,9 +429,9 @@ def _describe_result(entry: DeadRunEntry) -> str:
 def _entry_to_import(
     entries: Sequence[DeadRunEntry], desired: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DeadRunEntry:
-    """Return the newest entry. An execution that failed before its first effect gets the unit's previous document.
+    """Return the newest entry, with the unit's previous document if that execution failed before its first effect.
 
-    That document is the stored one, or comes from the earlier entries, which may have failed in the same way.
+    The previous document comes from the next older entry, to which the same rule applies, or else from the state.
     """
     newest, *earlier = entries
     condition = newest.checkpoint.observed.condition if newest.checkpoint else None
@@ -445,6 +448,10 @@ def _entry_to_import(
 def _with_valid_attempts(
     document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DesiredUnit:
+    """Rebuild a start record if its `attempts`, the executions since a receipt, refer to the wrong receipt.
+
+    They may refer to the receipt of an earlier dead run, but an uncertain unit keeps the receipt in the state.
+    """
     follows_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
     return start_record(document, desired, observed) if follows_other_receipt else document
 
@@ -492,7 +499,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
 def _ending(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
     if is_broken:
         return DeadRunCause.BROKEN
-    # The cause is shown only for a unit that was still executing. A run that finished like that counts as cancelled.
+    # The cause is shown only for a unit that was still executing. If the run finished anyway, it counts as cancelled.
     return DeadRunCause.CANCELLED if ref.record.state is RunState.FINISHED else DeadRunCause.EXPIRED
 
 
@@ -539,7 +546,7 @@ def _decide_execution(entry: DeadRunEntry, checkpoint: Checkpoint, key: str | No
         return ImportDecision(ImportOutcome.FAILED, superseded=is_superseded)
     if receipt is None or key is None or key == receipt.execution_key:
         return ImportDecision(ImportOutcome.IMPORTED)
-    # The receipt is for outdated inputs. It can be discarded only if the execution changed nothing.
+    # The unit's inputs have changed since. The receipt can be discarded only if the execution changed nothing.
     if not checkpoint.effects:
         return ImportDecision(ImportOutcome.DROPPED, superseded=True)
     return ImportDecision(

@@ -66,7 +66,7 @@ class TeardownStatus(Enum):
     UNPERMITTED = "unpermitted"
     """It waits for --allow-teardown."""
     UNREQUESTED = "unrequested"
-    """It needs `nyl teardown --unit`: it is a Command that never succeeded, or a "successor" may use its resources."""
+    """It needs `nyl teardown --unit`: it is a Command that never succeeded, or another unit may use its resources."""
     HAS_PRODUCERS = "has-producers"
     """It keeps its resources, and stays in the state so that the units that it uses are not torn down."""
     BEHIND = "behind"
@@ -120,11 +120,11 @@ class TeardownDecision(Struct, frozen=True):
     limit: Permission | None = None
     """What the teardown's plan may do, from `TeardownFacts.review`."""
     dependents: tuple[Dependent, ...] = ()
-    """For HAS_DEPENDENTS, the values that `others` describes."""
+    """For HAS_DEPENDENTS, the same units as `others`, as structured values."""
     cause: Cause | None = None
-    """Set if the status has several causes."""
+    """Set if the status alone does not determine the cause."""
     grant: GrantedOptions | None = None
-    """The options that a reconcile needs to start it, whatever else it waits for. None if no option can start it."""
+    """The options that the teardown needs, such as --allow-teardown, or None if no option can start it."""
 
     @property
     def stop(self) -> Stop | None:
@@ -160,9 +160,9 @@ class TeardownFacts(Struct, frozen=True):
     unproven: bool = False
     """Whether it is a script without a recorded spec that succeeded."""
     protects: tuple[str, ...] = ()
-    """The producers that `nyl teardown --all` leaves because this unit keeps its resources."""
+    """For `nyl teardown --all`: its producers, which are not torn down because this unit keeps its resources."""
     needed_by: tuple[str, ...] = ()
-    """The direct or indirect consumers that keep their resources, and for which `nyl teardown --all` leaves it."""
+    """The inverse of `protects`: the direct or indirect consumers that prevent this unit's teardown."""
     has_plan: bool = False
     """Whether its driver reports change digests."""
 
@@ -183,6 +183,7 @@ class Permissions(Struct, frozen=True):
     plan: ReviewedPlan | None = None
     """The plan that deletions are limited to."""
     needs_approvals: bool = True
+    """False for the removal of a preview."""
 
 
 _OBSTACLES = (
@@ -223,10 +224,11 @@ def decide_teardown(
     if obstacle:
         return obstacle
 
+    # Determine which options the teardown needs. Each decision below reports them.
     document = facts.document
     subject = _approval_subject(facts)
     approval_wait = missing_approval(subject, approval, _approval_requirement(facts)) if needs_approvals else None
-    # A mistyped selector removes units too, so a change to the source alone never starts a teardown.
+    # Unless it was requested or has started, a teardown needs the option: a mistyped selector removes units too.
     needs_allow_teardown = not is_permitted(document)
     needed_options = GrantedOptions(
         approval=approval_wait is not None,
@@ -279,12 +281,13 @@ def protected_producers(
     torn_down: Set[str],
     foreign: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, tuple[str, ...]]:
-    """Return the units of `keeping` that cannot be released yet, each with the producers that it protects.
+    """Map each unit that must stay in the state to the producers that it protects from a teardown.
 
     Suppose that `nyl teardown --all` keeps the resources of `db`, which uses `net`. A released unit leaves no record of
     its producers, so a repeated command would destroy `net`. The result is `{"db": ("net",)}`, and `db` stays recorded.
 
-    `order` lists producers first, and `foreign` has each unit's producers in other environments.
+    Here, `keeping` has `db`, and `torn_down` has `net`. `order` lists producers first, and `foreign` has each unit's
+    producers in other environments.
     """
     protects: dict[str, tuple[str, ...]] = {}
     for unit in order:
@@ -319,7 +322,7 @@ def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: L
 
 
 def is_owned(document: DesiredUnit) -> bool:
-    """Return whether a document records the unit as part of the ownership set."""
+    """Return whether a document records the unit as one that the environment still declares."""
     hold = document.hold
     deletion = document.deletion
     is_held_tombstone = hold is not None and hold.before is LifecycleState.RETAINED
@@ -337,8 +340,10 @@ def is_owned(document: DesiredUnit) -> bool:
 def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterable[str] = ()) -> frozenset[str]:
     """Return the units whose teardown cannot start or was `denied` by a policy, and the units that wait for them.
 
-    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked. An
-    UNREQUESTED unit is omitted: it has no request, and stays marked as leaving so that it can be forgotten.
+    Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked.
+
+    An UNREQUESTED unit blocks others, but is not returned. It has no request to drop, and stays marked as leaving so
+    that nyl can forget it.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
     blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}
@@ -385,7 +390,7 @@ def _unapproved(stop: Stop) -> TeardownDecision:
 
 def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
     """Wait for `nyl teardown --unit` if the teardown may delete resources that are not the unit's own."""
-    if successor := successor_of(facts.document):
+    if successor := successor_of(facts.document):  # such as the same unit under a new name
         reason = f"{successor} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
     if facts.unproven and not is_permitted(facts.document):
@@ -444,7 +449,7 @@ def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
 
 
 def _approval_requirement(facts: TeardownFacts) -> Stop | None:
-    """A started teardown needs no new approval, unless a person has since repaired the unit with `nyl exec`."""
+    """Return why the teardown needs an approval. A started one needs none, unless `nyl exec` has changed the unit."""
     if repair := repair_of(facts.observed):
         return approval_stop(Cause.REPAIRED, repair_approval_reason(repair))
     return MANUAL_APPROVAL if facts.policy is not None and not is_in_progress(facts.document) else None
@@ -482,7 +487,7 @@ def _advice_if_declared(facts: TeardownFacts) -> str:
 
 
 def _with_hold_only(document: DesiredUnit, wish: TeardownIntent) -> DesiredUnit:
-    """Such a unit has nothing to tear down, so it only gets the hold that follows --hold or --all."""
+    """Apply --hold or --all to a unit without a uid, which has nothing to tear down."""
     if not (wish.hold or wish.everything) or document.lifecycle is LifecycleState.HELD:
         return document
     request = wish.requested
@@ -506,6 +511,7 @@ def _requested_deletion(document: DesiredUnit, wish: TeardownIntent, effect: Lea
 
 
 def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: bool) -> Deletion:
+    """Add a request to a deletion that is already a teardown. --confirm-removed counts from either request."""
     first = deletion.requested
     adds_hold = hold and not deletion.hold
     # A hold takes its author and reason from the request, so a request that adds the hold replaces the first one.
@@ -526,10 +532,10 @@ class LeavingGraph:
     def __init__(self, needs: Needs, leaving: Set[str]) -> None:
         self.leaving = set(leaving)
         self.consumers = dependents_of(needs)
-        # `waits_for` only reads the needs to find cycles, so a graph without one skips that search.
+        # `waits_for` uses `needs` only to find cycles. If there are none, an empty mapping saves that search.
         self._cyclic_needs = needs if cycle_of(needs) else {}
-        self._awaited: dict[str, set[str]] = {}
-        self._waiters: dict[str, set[str]] = {}
+        self._awaited: dict[str, set[str]] = {}  # unit -> the consumers that it waits for
+        self._waiters: dict[str, set[str]] = {}  # the inverse
 
     def wait(self, unit: str) -> frozenset[str]:
         """Record and return the leaving units that `unit` waits for."""
@@ -583,6 +589,7 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
             free = [min(remaining)]
         order += free
         remaining.difference_update(free)
+        # Only the producers of these units can have become free.
         candidates = {need for name in free for need in needs[name]}
         for name in free:
             for need in needs[name]:

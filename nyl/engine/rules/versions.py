@@ -115,17 +115,17 @@ def standing_failure(
 ) -> CommitResult | None:
     """Return the `fail` that applies to a commit. `results` are those of one attestation in one stage, newest first.
 
-    Take the commits A, B and C, of which B has failed. C's own newest result decides. If it has none, it inherits the
-    failure of B, unless a commit between them has passed.
+    Take a history A, B, C, where `commit` is C, and B has failed. C's own newest result decides. If C has none, it
+    inherits the failure of B, unless a commit between them has passed.
 
-    If the stage has settled on the commit, `stored` is the attestation's result in that state, and `position` is that
-    state's place in the history. A stored pass may have been recorded for another commit. It counts in two cases:
+    If the stage has settled on C, `stored` is the result that it had then, and `position` is how far back that was.
+    `stored` can be a pass that was recorded for another commit. Such a pass clears the failure in two cases:
 
-    * That commit is not an ancestor of C, such as a later one with the same receipts. The pass then counts as C's own.
+    * The other commit is not an ancestor of C. For example, a later commit D has passed with the same receipts.
     * The pass is newer than the failure, and tested other inputs. Suppose that a rollback to A passes, and C then
       reverts B. C runs nothing, so it keeps the pass that was recorded for A.
     """
-    newest: dict[str, CommitResult] = {}
+    newest: dict[str, CommitResult] = {}  # the newest result of each other commit
     for result in results:
         if result.commit == commit:
             return result if result.failed else None
@@ -167,11 +167,12 @@ def _inherits(
 
 
 def open_results(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
-    """Return the failures that are still open, which a descendant of `commit` can inherit, newest first.
+    """Reduce `results` to those that a descendant of `commit` needs for `standing_failure`, newest first.
 
-    If there are any, the last pass that the commit contains is kept too, because it can clear a rebased failure. Other
-    passes are dropped. `standing_failure` may therefore find a failure in the reduced results that an older pass has
-    cleared, but it misses none.
+    These are the "open" failures, which the newest pass in the history of `commit` has not fixed. If there are any,
+    that pass is kept too, because it can clear the failure of a commit that was rebased.
+
+    The other passes are dropped. The reduced list may therefore show a failure that was cleared, but it hides none.
     """
     newest: dict[str, CommitResult] = {}
     for result in results:
@@ -205,17 +206,18 @@ def records_of(
 
 
 def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: tuple[str, ...]) -> RollbackSummary:
-    """Return the versions that a path's `records` reject. They are read newest first, until one has a summary.
+    """Return the versions that a path's rollbacks have rejected. `records` are its promotions, newest first.
 
-    `source` is the environment that the path promotes from, and `paths` has its name and those of the removed paths.
-    They determine whose records count, so a stored summary applies only if both are unchanged.
+    This finds the newest record with a valid summary, and applies the later records to that summary. A summary is valid
+    only for the same `source` (the path's source environment) and `paths` (its name and those of the removed paths),
+    because these determine which records count.
     """
     recent = []
     rejected: tuple[RejectedVersion, ...] = ()
     for record in records:
         recent.append(record)
         summary = record.rollback_summary
-        # Compare the sequence too: in a rollback, an earlier nyl copies the summary of the record that it restores.
+        # Compare the sequence too, because a rollback by an older nyl version copies the restored record's summary.
         if summary and (summary.sequence, summary.source, summary.paths) == (record.sequence, source, paths):
             rejected = summary.rejected
             break
@@ -227,10 +229,10 @@ def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: 
 def _rejected_after(
     record: PromotionRecord, replaced: Version, rejected: Iterable[RejectedVersion]
 ) -> tuple[RejectedVersion, ...]:
-    """Accept the version that a record promotes and, if it is a rollback, reject the one that it leaves.
+    """Return the rejected versions after one more promotion, whose `record` replaces the version `replaced`.
 
-    A rollback to another commit rejects the commit that it leaves, with any values. A rollback within one commit
-    rejects only the values that it leaves, so promoting that commit with other values does not accept them again.
+    The promoted version is no longer rejected. A rollback to another commit rejects the replaced commit with any
+    values. A rollback to the same commit rejects only the replaced values, until those are promoted again.
     """
     promoted = Version.of(record)
     remaining = tuple(each for each in rejected if not _rejects(each, promoted))
@@ -251,7 +253,7 @@ def _rejects(rejected: RejectedVersion, version: Version) -> bool:
 
 
 def is_overridden(rejection: Rejection, record: PromotionRecord) -> bool:
-    """Return whether a promotion accepted this very rejection. A later one requires another override."""
+    """Return whether a person accepted this rejection in the promotion `record`. A newer one is not covered."""
     if isinstance(rejection, FailedAttestation):
         attestation = (rejection.scope, rejection.name)
         if not any((entry.scope, entry.name) == attestation for entry in record.ignored_attestations):
@@ -266,10 +268,10 @@ def is_overridden(rejection: Rejection, record: PromotionRecord) -> bool:
 
 
 def goes_back(commit: str, promoted: str, contains: Contains, default_tips: Callable[[], Iterable[str]]) -> bool | None:
-    """Return whether a commit drops work of the promoted commit; None if ancestry does not decide that.
+    """Return whether promoting `commit` would undo work of the `promoted` one, or None if ancestry cannot decide.
 
-    A diverged commit goes back if the promoted one is on the default branch. Otherwise the promoted one was a hotfix,
-    or was rewritten.
+    If the two have diverged, it does so if `promoted` is on the default branch, whose tips are `default_tips`.
+    Otherwise, `promoted` was a hotfix or was rewritten, and the result is None.
     """
     if commit == promoted:
         return None

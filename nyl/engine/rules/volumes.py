@@ -37,7 +37,7 @@ class VolumeGuard(Enum):
     UNPROTECTED = auto()
     """Those that the published manifests do not protect with a sync option such as `Prune=false`."""
     ALL = auto()
-    """For `nyl rollback`. Argo CD reads that option from the cluster, which a failed run may not have reached."""
+    """For `nyl rollback`. Argo CD obeys the option in the cluster, and a failed run may not have deployed it there."""
 
     def stopped(self, changes: Iterable[ResourceChange]) -> list[ResourceChange]:
         """Return the changes that need the digest."""
@@ -51,12 +51,12 @@ class VolumeGuard(Enum):
 def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_rollback: bool) -> VolumeGuard:
     """Return a run's guard. `has_source` is true for a run with --source.
 
-    For a rollback, nyl may print `nyl reconcile --no-destroy`, with --source or after a promotion. That command is
-    guarded too, so the messages that print it need no warning about volumes.
+    Besides `nyl rollback`, a user can roll back with `nyl reconcile --no-destroy`, with --source or after a promotion.
+    That command is guarded too, so the messages that suggest it need no warning about volumes.
     """
     if request.keeps_volumes:
         return VolumeGuard.ALL
-    # Any --source counts, even one that starts no pause: undoing a hotfix also removes the hotfix's volumes.
+    # Any --source counts as a rollback. Undoing a hotfix starts no pause, but still removes the hotfix's volumes.
     if request.no_destroy and (has_source or has_promoted_rollback):
         return VolumeGuard.UNPROTECTED
     return VolumeGuard.NONE
@@ -65,12 +65,11 @@ def volume_guard(request: ReconcileRequest, *, has_source: bool, has_promoted_ro
 def deploys_promoted_rollback(records: Collection[PromotionRecord], source_path: str | None, applied: int) -> bool:
     """Return whether a run deploys a promotion that went back to an earlier version.
 
-    `records` has the latest promotion of each PromotionPath to the environment. Their `sequence` numbers them in order,
+    `records` has the latest promotion of each PromotionPath to the environment. Promotions are numbered by `sequence`,
     and earlier runs have used those up to `applied`. `source_path` is the path that supplies the source commit.
 
-    A rollback on that path always counts. The other paths supply only values, but older values can remove a volume too.
-    Suppose that promotion 2 rolls back such a path. Its record remains until that path's next promotion, so it counts
-    only until a run has used it and another path has made an ordinary promotion, such as 3.
+    A rollback on `source_path` always counts. The other paths supply only values, but older values can remove a volume
+    too. A rollback there ends once a run has used it, and a later ordinary promotion has followed on another path.
     """
     last_ordinary = max((each.sequence for each in records if not each.rollback), default=0)
     for rollback in (each for each in records if each.rollback):
