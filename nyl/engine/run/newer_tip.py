@@ -126,12 +126,12 @@ class NewerTip:
         self._environment = own.prepared.name
         self._source = own.prepared.source.commit
         self._versions = UnitVersions(invocation.workspace, self._environment)
-        self._error: NylError | None = None
+        self._tip_error: NylError | None = None
         """Why the tip is invalid."""
         # Preparing a commit or running a fingerprint is slow, so each is done at most once.
         self._inputs_at = cache(self._uncached_inputs_at)
         self._valid_inputs_at = cache(self._uncached_valid_inputs_at)
-        self._digest_at = cache(self._uncached_digest_at)
+        self._fingerprinted_digest = cache(self._uncached_fingerprinted_digest)
         self._differs_at_tip = cache(self._uncached_differs_at_tip)
 
     def check(self, executions: list[str], deletions: Mapping[str, DesiredUnit], teardowns: list[DesiredUnit]) -> None:
@@ -150,34 +150,35 @@ class NewerTip:
     @property
     def warnings(self) -> tuple[Diagnostic, ...]:
         """A warning if the tip is invalid."""
-        if self._error is None:
+        if self._tip_error is None:
             return ()
         environment = self._environment
+        problem = self._tip_error.diagnostic.message
         message = (
             f"Source commit {self._source} is behind {self.commit}, which is invalid, so this run removes no unit from "
-            f"{environment} and applies no plan that deletes or replaces resources: {self._error.diagnostic.message}"
+            f"{environment} and applies no plan that deletes or replaces resources: {problem}"
         )
         return (tip_warning(environment, message),)
 
     @property
     def deletion_refusal(self) -> str:
         """Why no whole unit may be torn down, retained or released, or ""."""
-        if self._error is None:
+        if self._tip_error is None:
             return ""
         # An invalid tip does not show whether it still wants the unit.
-        return self._waits("is invalid")
+        return self._refusal_because_tip("is invalid")
 
     def destruction_refusal(self, unit: str) -> str:
         """Return why the plan of a declared unit must not delete or replace resources, or ""."""
-        if self._error is not None:
+        if self._tip_error is not None:
             return self.deletion_refusal
         # The tip may keep a resource that this commit would delete or replace, and its data would be lost.
         if self._differs_at_tip(UnitAddress(unit, self._environment)):
-            return self._waits(f"differs from {self._source} in this unit or its producers")
+            return self._refusal_because_tip(f"differs from {self._source} in this unit or its producers")
         return ""
 
-    def _waits(self, because: str) -> str:
-        return f"it waits for the run of the newer commit {self.commit}, which {because}"
+    def _refusal_because_tip(self, reason: str) -> str:
+        return f"it waits for the run of the newer commit {self.commit}, which {reason}"
 
     def _check_work_is_wanted(
         self, executions: list[str], leaving: Mapping[str, Kind], teardowns: list[DesiredUnit]
@@ -185,10 +186,10 @@ class NewerTip:
         """Stop the job if the tip undoes its work. If the tip is invalid, record the error instead."""
         try:
             tip = self._inputs_at(self._environment, self.commit)
-            declared = self._declarations(tip, teardowns)
+            declared = self._tip_declarations(tip, teardowns)
         except NylError as error:
             # A typo in a newer commit must not stop this one from being deployed.
-            self._error = error
+            self._tip_error = error
             return
         comparisons = {name: self._compare_with_receipt(name, tip) for name in executions}
         work = PendingWork(comparisons, leaving, self._ledger.renames)
@@ -206,7 +207,10 @@ class NewerTip:
             between = history.later[:index]
             comparisons = {}
             for name in changed:
-                comparison = self._compare_at(commit, name, declared.kinds.get(name), undeployed_of, between)
+                if declared.kinds.get(name) == self._own.prepared.kinds[name]:
+                    comparison = self._compare_declared_unit(name, commit, undeployed_of, between)
+                else:
+                    comparison = self._compare_missing_unit(name, commit)
                 if comparison is not None:
                     comparisons[name] = comparison
             self._stop_if_undone(PendingWork(comparisons, leaving, self._ledger.renames), declared, commit)
@@ -227,7 +231,7 @@ class NewerTip:
         if undone:
             raise superseded_error(self._environment, self._source, commit, undone)
 
-    def _declarations(self, tip: OwnInputs | None, teardowns: list[DesiredUnit]) -> TipUnits:
+    def _tip_declarations(self, tip: OwnInputs | None, teardowns: list[DesiredUnit]) -> TipUnits:
         """Return what the tip declares, and which of the units to be torn down it retains. Raises NylError."""
         if tip is None:
             return TipUnits({})
@@ -237,15 +241,16 @@ class NewerTip:
         absent = [document for document in teardowns if document.unit.name not in prepared.units]
         policies = deletion_policies(workspace, prepared.environment, self.commit, absent, self._source)
         retained = {name for name, policy in policies.items() if policy is DeletionPolicy.RETAIN}
-        former_names = _former_names(prepared) - _former_names(self._own.prepared)
-        return TipUnits(prepared.kinds, former_names, retained)
+        renamed_since_source = _former_names(prepared) - _former_names(self._own.prepared)
+        return TipUnits(prepared.kinds, renamed_since_source, retained)
 
     def _declarations_at(self, commit: str) -> TipUnits:
         """Return what a later commit declares, as far as its files can be read."""
         units = self._units_at(commit)
         kinds = {name: (unit.api_version, unit.kind) for name, unit in units.items()}
         former_names = {name for unit in units.values() for name in unit.former_names}
-        return TipUnits(kinds, former_names - _former_names(self._own.prepared))
+        renamed_since_source = former_names - _former_names(self._own.prepared)
+        return TipUnits(kinds, renamed_since_source)
 
     def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
         """Compare a unit's receipt with the source commit and a later one. `later` is None if it cannot be prepared.
@@ -257,7 +262,7 @@ class NewerTip:
             self._own.prepared.kinds[name],
             reverted=self._restored_to_deployed(name, later),
             unchanged_at_source=self._own.is_deployed(name, self._ledger),
-            unchanged_at_tip=self._is_deployed(later, name),
+            unchanged_at_tip=self._matches_receipt(later, name),
         )
 
     def _restored_to_deployed(self, name: str, later: OwnInputs | None) -> tuple[str, ...]:
@@ -284,37 +289,27 @@ class NewerTip:
                 versions.append(self._versions.version(name, self.commit))
         return {path for version in versions for _, path in version.files}
 
-    def _compare_at(
-        self,
-        commit: str,
-        name: str,
-        later_kind: Kind | None,
-        undeployed_of: Callable[[str], list[str]],
-        between: list[str],
+    def _compare_declared_unit(
+        self, name: str, commit: str, undeployed_of: Callable[[str], list[str]], between: list[str]
     ) -> Execution | None:
-        """Compare a changed unit with its version at a later commit. Return None if that cannot be a revert.
+        """Compare a changed unit with its version at a later commit. Return None if that version is the same.
 
-        `undeployed_of` returns a unit's undeployed commits before the source commit, which may need a fetch. `between`
-        lists the commits after the source commit and before `commit`.
+        `undeployed_of` is `_undeployed_commits`, which may need a fetch. `between` lists the commits after the source
+        commit and before `commit`.
         """
-        kind = self._own.prepared.kinds[name]
-        if later_kind != kind:
-            if self._reverts_addition(commit, name):
-                # `undone_work` reports that the unit is no longer declared, whatever the flags.
-                return Execution(kind, unchanged_at_source=False, unchanged_at_tip=False)
-            return None
         source = self._versions.version(name, self._source)
         later = self._versions.version(name, commit)
-        digest = self._digest_at(commit, name)
-        has_other_digest = digest not in (None, self._digest_at(self._source, name))
+        digest = self._fingerprinted_digest(commit, name)
+        has_other_digest = digest not in (None, self._fingerprinted_digest(self._source, name))
         if later == source and not has_other_digest:
             return None
 
         # The unit differs at `commit`. Look for a revert in four ways.
-        # 1. An earlier digest returns. A fingerprint does not name its files, so this is how its revert shows.
-        if has_other_digest and any(self._digest_at(each, name) == digest for each in undeployed_of(name)):
-            return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
-        earlier_versions = self._earlier_versions(name, undeployed_of(name))
+        undeployed = undeployed_of(name)
+        # 1. The digest is that of an earlier commit. A fingerprint does not list its files, so only this can show it.
+        if has_other_digest and any(self._fingerprinted_digest(each, name) == digest for each in undeployed):
+            return _complete_revert(self._own.prepared.kinds[name])
+        earlier_versions = self._earlier_versions(name, undeployed)
         # 2. A file or field is as deployed. The receipt also covers a version from another branch, such as a hotfix.
         comparison = self._compare_with_receipt(name, self._valid_inputs_at(commit))
         if comparison.reverted:
@@ -323,8 +318,15 @@ class NewerTip:
         reverted = reverted_changes(earlier_versions, source, later)
         if not reverted:
             # 4. Single lines are restored, while other edits to the same file or field remain.
-            reverted = self._reverted_lines(name, undeployed_of(name), between, commit)
+            reverted = self._reverted_lines(name, undeployed, between, commit)
         return replace(comparison, reverted=reverted)
+
+    def _compare_missing_unit(self, name: str, commit: str) -> Execution | None:
+        """Describe a unit that a later commit lacks or gives another kind. Return None if that is not a revert."""
+        if not self._reverts_addition(commit, name):
+            return None
+        # `undone_work` reports that the unit is no longer declared, and does not read the two flags.
+        return Execution(self._own.prepared.kinds[name], unchanged_at_source=False, unchanged_at_tip=False)
 
     def _reverts_addition(self, commit: str, name: str) -> bool:
         """Return whether a commit that lacks a unit has reverted the commit that added it."""
@@ -347,7 +349,7 @@ class NewerTip:
             if self._is_new(name) and name not in self._units_at(commit):
                 break
             # The deployed commit may not be on this branch, such as after a rebase.
-            if self._is_deployed(self._valid_inputs_at(commit), name):
+            if self._matches_receipt(self._valid_inputs_at(commit), name):
                 break
         return commits
 
@@ -371,12 +373,12 @@ class NewerTip:
         An edit is a pair of versions. If A is deployed, B and the source commit C are not, and `commit` E follows D,
         this compares the edit (D, E) with (A, B) and (B, C). Commits that do not show the unit's inputs are skipped.
         """
-        is_readable = partial(self._is_readable, name)
+        shows_inputs = partial(self._shows_inputs, name)
         version = partial(self._possible_inputs, name)
-        previous = next(filter(is_readable, reversed(between)), self._source)
-        if not is_readable(commit) or not self._may_change(name, previous, commit):
+        preceding_commit = next(filter(shows_inputs, reversed(between)), self._source)
+        if not shows_inputs(commit) or not self._may_change(name, preceding_commit, commit):
             return ()
-        oldest_first = [*filter(is_readable, reversed(undeployed)), self._source]
+        oldest_first = [*filter(shows_inputs, reversed(undeployed)), self._source]
         undeployed_edits = []
         for before, after in pairwise(oldest_first):
             if self._may_change(name, before, after):
@@ -385,14 +387,14 @@ class NewerTip:
             deployed=version(oldest_first[0]),
             source=version(self._source),
             pending=undeployed_edits,
-            later=(version(previous), version(commit)),
+            later=(version(preceding_commit), version(commit)),
         )
         return reverted_lines(changes, cache(self._content))
 
-    def _is_readable(self, name: str, commit: str) -> bool:
+    def _shows_inputs(self, name: str, commit: str) -> bool:
         """Return whether a commit shows a unit's inputs. A fingerprint can only run in a valid commit."""
         if self._has_fingerprint(name):
-            return self._digest_at(commit, name) is not None
+            return self._fingerprinted_digest(commit, name) is not None
         return name in self._units_at(commit)
 
     def _may_change(self, name: str, before: str, after: str) -> bool:
@@ -400,7 +402,7 @@ class NewerTip:
         if not self._has_fingerprint(name):
             return True
         # Otherwise the revert of any file, such as a README, would stop the job.
-        return self._digest_at(before, name) != self._digest_at(after, name)
+        return self._fingerprinted_digest(before, name) != self._fingerprinted_digest(after, name)
 
     def _possible_inputs(self, name: str, commit: str) -> UnitVersion:
         """Return a unit's version at a commit. Any file may be an input of a unit with a fingerprint."""
@@ -437,8 +439,8 @@ class NewerTip:
             # The ledger has only this environment's units. One with the same name would supply the wrong values.
             recorded = self._ledger.desired_of(name) if environment == self._environment else None
             values = recorded_values(unit, recorded)
-        digest = source.digest(unit, values)
-        if digest is None or digest != tip.digest(tip.prepared.units[name], values):
+        source_digest = source.digest(unit, values)
+        if source_digest is None or source_digest != tip.digest(tip.prepared.units[name], values):
             return True
         producers = {reference.producer for reference in unit.references}
         return any(self._differs_at_tip(UnitAddress(each.unit, each.environment or environment)) for each in producers)
@@ -449,10 +451,10 @@ class NewerTip:
     def _is_new(self, name: str) -> bool:
         return self._own.deployed_version(name, self._ledger) == UnitVersion()
 
-    def _is_deployed(self, inputs: OwnInputs | None, name: str) -> bool:
+    def _matches_receipt(self, inputs: OwnInputs | None, name: str) -> bool:
         return inputs is not None and inputs.is_deployed(name, self._ledger)
 
-    def _uncached_digest_at(self, commit: str, name: str) -> str | None:
+    def _uncached_fingerprinted_digest(self, commit: str, name: str) -> str | None:
         """Return the digest of a unit that has a fingerprint, whose spec and files do not show every change."""
         if not self._has_fingerprint(name):
             return None
@@ -494,6 +496,11 @@ class NewerTip:
         rendered = render_environment(workspace, declared, Source(commit, is_proposal=True), self._invocation.sources)
         prepared = prepare_environment(workspace, rendered, units_of)
         return own_inputs(self._invocation, prepared, self._slots, self._own.promotions)
+
+
+def _complete_revert(kind: Kind) -> Execution:
+    """Return the comparison that `undone_work` reports as a revert, without naming a file or field."""
+    return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
 
 
 def _former_names(prepared: PreparedEnvironment) -> set[str]:

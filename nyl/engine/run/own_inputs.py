@@ -39,7 +39,7 @@ from nyl.engine.rules.execution_key import (
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.reviewed_plan import ReviewDecision, ReviewedPlan, review_execution
 from nyl.git.objects import ObjectReader
-from nyl.project.units import ApprovalBinding
+from nyl.project.units import ApprovalBinding, UnitAddress
 from nyl.state.model.documents import DesiredUnit, InputRecord
 from nyl.units.driver import Driver
 
@@ -136,11 +136,7 @@ class OwnInputs(Struct, frozen=True):
             spec, inputs = self.evaluate(unit, values)
         except NylError:
             return False
-        spec = with_dependency_keys(spec, lambda address: recorded_keys.get(address, _NO_RECORDED_KEY))
-        if unit.rendered.derived:
-            # nyl derives these dependencies from the unit's files, as for Terragrunt. The receipts of earlier releases
-            # have no keys for them, which is no change. See `as_last_executed` in `engine/rules/execution_key.py`.
-            spec = without_reruns(spec, [_NO_RECORDED_KEY])
+        spec = _with_recorded_keys(unit, spec, recorded_keys)
         key = key_for_receipt(unit.driver, spec, inputs, observed.receipt, executed)
         return key == observed.receipt.execution_key
 
@@ -226,8 +222,20 @@ def recorded_values(unit: CheckedUnit, recorded: DesiredUnit | None) -> dict[str
     return values
 
 
+def _with_recorded_keys(
+    unit: CheckedUnit, spec: Mapping[str, Any], recorded_keys: Mapping[UnitAddress, str]
+) -> Mapping[str, Any]:
+    """Give each `dependsOn` entry with `rerun: true` the key that its producer had in the unit's last execution."""
+    spec = with_dependency_keys(spec, lambda address: recorded_keys.get(address, _NO_RECORDED_KEY))
+    if not unit.rendered.derived:
+        return spec
+    # nyl has derived entries from the unit's files, such as Terragrunt's `dependency` blocks. Earlier releases recorded
+    # no keys for such entries. An upgrade must not look like an edit, so remove `rerun` where the key is missing.
+    return without_reruns(spec, [_NO_RECORDED_KEY])
+
+
 def _key_inputs(
-    invocation: Invocation, prepared: PreparedEnvironment, slots: SlotPool | None, known: dict[tuple[str, str], str]
+    invocation: Invocation, prepared: PreparedEnvironment, slots: SlotPool | None, cache: dict[tuple[str, str], str]
 ) -> KeyInputs:
     if slots is None:
         return KeyInputs(prepared.contents, prepared.inputs, fingerprints=None)
@@ -242,7 +250,7 @@ def _key_inputs(
         checkouts_of,
         workspace.environ,
         workspace.cancellation,
-        known,
+        cache,
         workspace.secret_values,
         workspace.config.runner_variables,
     )

@@ -78,12 +78,12 @@ class _RecordedUnits(Struct):
         document = self._document_of(unit)
         if document is None or document.unit.kind != unit.rendered.kind:
             return None
-        declared = _declaration_key(unit, unit.rendered.spec, self.prepared.inputs[unit.name].record)
-        if declared != _declaration_key(unit, document.spec, document.inputs):
+        present_hash = _declaration_hash(unit, unit.rendered.spec, self.prepared.inputs[unit.name].record)
+        if present_hash != _declaration_hash(unit, document.spec, document.inputs):
             return None
         if not _has_same_references(unit, resolved_spec, document):
             return None
-        if not self._has_same_sources(unit, document):
+        if not self._renders_same_files(unit, document):
             return None
         self.assumed.add(unit.name)
         return document
@@ -94,19 +94,20 @@ class _RecordedUnits(Struct):
                 return document
         return None
 
-    def _has_same_sources(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
+    def _renders_same_files(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
         """Compare the files that a KubernetesPublication renders. It has no `files`, so its driver lists them."""
-        before = document.source_commit
-        commit = self.prepared.source.commit
-        if before == commit or not hasattr(unit.driver, "source_paths"):
+        recorded_commit = document.source_commit
+        source_commit = self.prepared.source.commit
+        if recorded_commit == source_commit or not hasattr(unit.driver, "source_paths"):
             return True
         try:
-            is_available = SourceRemote(self.invocation.workspace).has_commit(before)
-            return is_available and dict(self._sources(unit, before)) == dict(self._sources(unit, commit))
+            if not SourceRemote(self.invocation.workspace).has_commit(recorded_commit):
+                return False
+            return dict(self._rendered_files(unit, recorded_commit)) == dict(self._rendered_files(unit, source_commit))
         except NylError:
             return False
 
-    def _sources(self, unit: CheckedUnit, commit: str) -> Iterator[tuple[str, str]]:
+    def _rendered_files(self, unit: CheckedUnit, commit: str) -> Iterator[tuple[str, str]]:
         """Yield the path and Git object ID of each file that a unit renders."""
         assert hasattr(unit.driver, "source_paths")
         workspace = self.invocation.workspace
@@ -149,7 +150,7 @@ def _latest_documents(snapshot: StateSnapshot, now: Instant) -> dict[str, Desire
     return {unit: document for unit, document in desired.items() if unit not in with_condition}
 
 
-def _declaration_key(unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord) -> str:
+def _declaration_hash(unit: CheckedUnit, spec: Mapping[str, Any], inputs: InputRecord) -> str:
     """Hash an unresolved spec and its inputs, without the fingerprint and the producers' keys that `dependsOn` adds."""
     return execution_key(unit.driver, {**spec, "dependsOn": []}, replace(inputs, fingerprint=None))
 

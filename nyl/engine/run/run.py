@@ -136,7 +136,7 @@ class Run(ABC):
             # 6. Write one transition commit per state ref, then release the lease.
             write = partial(self._commit, session, facts, executor)
             give_up = partial(self._finish_without_transition, session)
-            finished = decide_and_write(session, run_units, write, give_up=give_up)
+            finished = decide_and_write(session, decide=run_units, write=write, give_up=give_up)
             return self._section(finished, executor)
 
     def _execute(self, scheduler: Scheduler, executor: UnitExecutor) -> None:
@@ -163,8 +163,11 @@ class Run(ABC):
             return None
         conclusion = self._conclude()
         transition = conclusion.transition(runner_name(self._workspace.environ), self._workspace.clock.now())
-        # Both writing a transition and deleting the refs of dead runs need the lease.
-        if not transition.empty or conclusion.consumption != Consumption():
+        if not transition.empty:
+            return None
+        # Deleting the refs of dead runs needs the lease too.
+        has_dead_run_refs = conclusion.consumption != Consumption()
+        if has_dead_run_refs:
             return None
         # A cancelled run must not report success.
         if self._outcome.cancelled:
@@ -204,9 +207,9 @@ class Run(ABC):
         """
         if not self._fail_fast:
             return
-        unapproved = (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED))
-        startable = (*ready, *lifecycle.status(TeardownStatus.READY))
-        stop_at_wait(self._outcome, unapproved, startable)
+        all_awaiting = (*awaiting, *lifecycle.status(TeardownStatus.UNAPPROVED))
+        all_ready = (*ready, *lifecycle.status(TeardownStatus.READY))
+        stop_at_wait(self._outcome, all_awaiting, all_ready)
 
     def _scheduler(self, session: Session, facts: RunFacts) -> Scheduler:
         return Scheduler(
@@ -250,10 +253,10 @@ class Run(ABC):
         return session.commit(transition, self._transaction.archive)
 
     def _finish_without_transition(
-        self, session: Session, conclusion: RunConclusion, error: NylError | None
+        self, session: Session, conclusion: RunConclusion, cause: NylError | None
     ) -> _Finished:
-        """Release the lease without a transition. `error` is None if the run was cancelled."""
-        self._outcome.interruption = error
+        """End the run early. `cause` is the error that stopped it, or None if it was cancelled."""
+        self._outcome.interruption = cause
         run_ref = self._transaction.store.refs.run(self._transaction.run)
         end = end_early(session, self._name, run_ref, self._outcome)
         end = replace(end, continuation=self._continuation)
@@ -288,24 +291,27 @@ class EarlyEnd(Struct, frozen=True):
     def diagnostics(self) -> tuple[Diagnostic, ...]:
         """The cause, the location of the results, and any results that could not be pushed."""
         causes = self.cause.diagnostics
-        # Results that are not on the run ref get their own error and fix, in place of the additions below.
+        # Results that are not on the run ref get their own error and fix, in place of all the additions below.
         if self.unrecorded:
-            return (*causes, *self._unrecorded.diagnostics)
-        if self.outcome.ended:
+            return (*causes, *self._unrecorded_results_error.diagnostics)
+        unit_results = self.outcome.ended
+        if unit_results:
             causes = tuple(map(self._with_run_ref, causes))
         # The run is saved locally if its last push failed, and that push would have released the lease.
         if self.saved is not None and self.saved.files:
-            fix = Sentence("the lease may still be held; to release it, ", self._import_fix)
+            fix = Sentence("the lease may still be held; to release it, ", self._recover_advice)
             causes = tuple(replace(cause, fix=Sentence(cause.fix, "; ", fix)) for cause in causes)
+        return (*causes, *self._release_problems(causes))
+
+    def _release_problems(self, causes: Iterable[Diagnostic]) -> list[Diagnostic]:
         if self.error is None:
-            return causes
+            return []
         # An outage that stopped the run also fails the release, and must not be reported twice.
         reported = {cause.code for cause in causes}
-        others = [problem for problem in self.error.diagnostics if problem.code not in reported]
-        return (*causes, *others)
+        return [problem for problem in self.error.diagnostics if problem.code not in reported]
 
     @property
-    def _unrecorded(self) -> NylError:
+    def _unrecorded_results_error(self) -> NylError:
         ran = ", ".join(f"{name} ({self.outcome.ended[name].result})" for name in sorted(self.unrecorded))
         message = f"These units of {self.environment} ran, but their results could not be recorded: {ran}."
         if self.saved is None:
@@ -316,25 +322,27 @@ class EarlyEnd(Struct, frozen=True):
             )
         elif self.saved.files:
             message += f" They are saved in {' and '.join(map(str, self.saved.files))}."
-            fix = Sentence("fix the error above, then ", self._import_fix)
+            fix = Sentence("fix the error above, then ", self._recover_advice)
         else:
             message += (
                 f" They could not be saved in a file either, so here is its content:\n{self.saved.content.decode()}"
             )
-            fix = Sentence("copy the JSON line to saved-run.json and fix the error above, then ", self._import_fix)
+            fix = Sentence("copy the JSON line to saved-run.json and fix the error above, then ", self._recover_advice)
         return NylError(Code.RESULTS_UNRECORDED, message, fix, environment=self.environment)
 
     @property
-    def _import_fix(self) -> str:
+    def _recover_advice(self) -> str:
         assert self.saved is not None
         recover = command("recover", self.environment)
         file = "saved-run.json"
         if self.saved.files:
             file = shlex.quote(str(self.saved.files[-1]))
-        anywhere = recover.with_options(from_file=file)
+        recover_from_file = recover.with_options(from_file=file)
         if self.saved.in_clone:
-            return Sentence("run ", recover, " in this clone, or copy the file and run ", anywhere, " in any other")
-        return Sentence("run ", anywhere)
+            return Sentence(
+                "run ", recover, " in this clone, or copy the file and run ", recover_from_file, " in any other"
+            )
+        return Sentence("run ", recover_from_file)
 
     def _with_run_ref(self, diagnostic: Diagnostic) -> Diagnostic:
         if diagnostic.code in _SELF_EXPLANATORY:
@@ -345,12 +353,12 @@ class EarlyEnd(Struct, frozen=True):
 
 def end_early(session: Session, environment: str, run_ref: str, outcome: RunOutcome) -> EarlyEnd:
     """Save the results on the run ref for the next run, and release the lease without a transition."""
-    error: NylError | None = None
+    release_error: NylError | None = None
     try:
         session.cancel()
-    except NylError as failure:
-        error = failure
-    return EarlyEnd(environment, run_ref, outcome, session.unrecorded, error, session.saved)
+    except NylError as error:
+        release_error = error
+    return EarlyEnd(environment, run_ref, outcome, session.unrecorded, release_error, session.saved)
 
 
 def cancelled_before_start_error(environment: str) -> NylError:
@@ -389,16 +397,16 @@ def _release_lease(
 
     `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
-    released = session.release(consumes)
+    attempt = session.release(consumes)
     # Releasing the lease deletes this run's refs, so a hold would be lost with them. The release therefore does not
     # happen (`ended` is false) if a new hold has arrived.
-    while not released.ended:
+    while not attempt.ended:
         described = replace(run, evaluated_at=clock.now())
-        transition = _late_holds_transition(session.snapshot, released.late_holds, described, kinds)
+        transition = _late_holds_transition(session.snapshot, attempt.late_holds, described, kinds)
         if not transition.empty:
             session.commit(transition)
-        released = session.release()
-    return released
+        attempt = session.release()
+    return attempt
 
 
 def _late_holds_transition(

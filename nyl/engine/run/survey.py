@@ -197,13 +197,7 @@ def resolve_environment(
     former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
 
     # 2. Check the leaving units, and mark them for deletion in the ledger.
-    # A preview's branch is routinely rewritten, so its history is no evidence. The recorded policies apply.
-    if lifecycle.deletes and not prepared.environment.is_preview:
-        # A unit may be missing by accident, or its last declaration may have retained it.
-        lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
-    # Tearing down a renamed or copied unit would destroy the resources of its successor, or "twin".
-    record_twins(workspace, prepared, ledger, rename_history)
-    lifecycle.settle(ledger)
+    _mark_leaving_units(workspace, prepared, lifecycle, ledger, forks, rename_history)
 
     # 3. Resolve the declared units. Creating the resolver does that.
     if own is None:
@@ -238,6 +232,24 @@ def resolve_environment(
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
     lifecycle.obey_exclusions(workspace, prepared.environment, partial(_excluding_commits, workspace, prepared, ledger))
     return resolver
+
+
+def _mark_leaving_units(
+    workspace: Workspace,
+    prepared: PreparedEnvironment,
+    lifecycle: LifecycleWork,
+    ledger: Ledger,
+    forks: Forks,
+    rename_history: RenameHistory,
+) -> None:
+    # A unit may be missing by accident, or its last declaration may have retained it. A preview's branch is routinely
+    # rewritten, so its history proves neither, and the recorded deletion policies apply.
+    if lifecycle.deletes and not prepared.environment.is_preview:
+        lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
+    # Tearing down a renamed or copied unit would destroy the resources of its successor, or "twin".
+    record_twins(workspace, prepared, ledger, rename_history)
+    # Compare the recorded units with the ownership set, and write the resulting lifecycle changes to the ledger.
+    lifecycle.settle(ledger)
 
 
 def survey_environment(
@@ -296,16 +308,7 @@ def finish_survey(
     facts = RunFacts.dry_run(prepared.name, prepared.source, start.snapshot.desired_commit)
     permissions = Permissions(allow_teardown=start.planning)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, prepared.kinds)
-    # `drift_repair` is the environment's setting. Without `repairs`, drift is only reported, whatever that setting.
-    rules = RunRules(
-        drift_repair=prepared.environment.drift_repair,
-        reapplied=reapplied,
-        repairs=start.planning,
-        local=invocation.workspace.is_local,
-    )
-    if start.planning:
-        # Like its run, a plan counts on repeating outdated tests: the selected units', or all if `only` is None.
-        rules = replace(rules, planned=only, retested=only)
+    rules = _survey_rules(invocation.workspace, start, only, reapplied)
     rotations = read_rotations(invocation, prepared, start.snapshot)
     resolver = resolve_environment(
         invocation,
@@ -324,12 +327,7 @@ def finish_survey(
         plan_warnings = _limit_plan(invocation, start, resolver, lifecycle, only)
         pausing = pause_change(invocation.workspace, prepared, resolver, lifecycle, only)
     ledger = resolver.ledger
-    recorded = recorded_before(ledger, lifecycle.settlement)
-    # Decide on each leaving unit without tearing it down. `lifecycle` keeps the decisions for the next line.
-    lifecycle.agenda(ledger).preview()
-    deletions = lifecycle.deletions(ledger, RunOutcome())
-    effect = partial(deletions.effect_of, lifecycle.kinds)
-    leaving = find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect)
+    leaving, deletions = _predict_deletions(prepared, lifecycle, ledger)
     warnings = (*start.warnings, *lifecycle.kinds.warnings, *plan_warnings, *pausing.plan_warnings(prepared))
     return Survey(
         prepared,
@@ -343,6 +341,34 @@ def finish_survey(
         pausing,
         resolver,
     )
+
+
+def _survey_rules(
+    workspace: Workspace, start: SurveyStart, only: frozenset[str] | None, reapplied: frozenset[str]
+) -> RunRules:
+    rules = RunRules(
+        drift_repair=start.own.prepared.environment.drift_repair,
+        reapplied=reapplied,
+        # Only a plan predicts repairs. Other surveys just report drift, whatever the environment's `drift_repair`.
+        repairs=start.planning,
+        local=workspace.is_local,
+    )
+    if not start.planning:
+        return rules
+    # A plan covers the units in `only`, or all if that is None. Like its run, it lets them repeat outdated tests.
+    return replace(rules, planned=only, retested=only)
+
+
+def _predict_deletions(
+    prepared: PreparedEnvironment, lifecycle: LifecycleWork, ledger: Ledger
+) -> tuple[tuple[Leaving, ...], Deletions]:
+    """Return the leaving units and their statuses, without tearing any down."""
+    recorded = recorded_before(ledger, lifecycle.settlement)
+    # `preview` decides on each leaving unit, and stores the decisions in `lifecycle`.
+    lifecycle.agenda(ledger).preview()
+    deletions = lifecycle.deletions(ledger, RunOutcome())
+    effect = partial(deletions.effect_of, lifecycle.kinds)
+    return find_leaving(recorded, prepared.units.keys(), prepared.why_leaving, effect), deletions
 
 
 def _limit_plan(
@@ -382,8 +408,9 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
             continue
         settings[name] = inputs.exclusion.setting
         if inputs.exclusion.includes_dependencies:
-            for need in prepared.units[name].required - prepared.units[name].foreign:
-                settings.setdefault(need.unit, inputs.exclusion.setting)
+            producers_in_environment = prepared.units[name].required - prepared.units[name].foreign
+            for producer in producers_in_environment:
+                settings.setdefault(producer.unit, inputs.exclusion.setting)
     return settings
 
 

@@ -24,8 +24,8 @@ def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress]
     promoted = survey.promotions.values(unit)
     recorded = survey.ledger.desired_of(row.unit)
     changed = changed_inputs(unit.driver, unit.rendered.spec, inputs, recorded, receipt, promoted)
-    if changed is not None and (keys := survey.rotated_secrets(row.unit)):
-        changed = replace(changed, other=(*changed.other, rotation_reason(keys)))
+    if changed is not None and (rotated_secrets := survey.rotated_secrets(row.unit)):
+        changed = replace(changed, other=(*changed.other, rotation_reason(rotated_secrets)))
     return replace(row, wait=wait, changed=changed)
 
 
@@ -34,8 +34,10 @@ def _wait_of(
 ) -> ProducerWait:
     environment = survey.prepared.name
     producers = survey.resolutions[unit.name].producers
-    awaited = [address for address, found in producers.items() if isinstance(found, Unavailable) or address in expected]
+    unavailable = _unavailable_producers(survey, unit.name)
+    awaited = [address for address in producers if address in unavailable or address in expected]
     read = {reference.producer.seen_from(environment) for reference in unit.references}
+    # A unit also reads the `followed` units, whose resources it uses without a reference.
     read.update(unit.rendered.followed)
     rerun_with = {address.seen_from(environment) for address in rerun_dependencies(unit.rendered.spec)}
     awaited_reads = [address for address in awaited if address in read]
@@ -64,15 +66,23 @@ def only_waits(survey: Survey, name: str) -> bool:
     # A failed or uncertain unit needs more than its producers.
     if observed is not None and observed.condition is not None:
         return False
-    producers = survey.resolutions[name].producers
-    missing = {address: found for address, found in producers.items() if isinstance(found, Unavailable)}
-    if not missing:
+    unavailable = _unavailable_producers(survey, name)
+    if not unavailable:
         return False
-    return all(_has_yet_to_run(survey, address, found) for address, found in missing.items())
+    return all(_has_yet_to_run(survey, address, reason) for address, reason in unavailable.items())
 
 
-def _has_yet_to_run(survey: Survey, address: UnitAddress, found: Unavailable) -> bool:
-    if address.environment:
-        return found.is_pending
+def _unavailable_producers(survey: Survey, name: str) -> dict[UnitAddress, Unavailable]:
+    """Return the producers whose results a unit cannot use yet, each with the reason."""
+    producers = survey.resolutions[name].producers
+    return {address: result for address, result in producers.items() if isinstance(result, Unavailable)}
+
+
+def _has_yet_to_run(survey: Survey, address: UnitAddress, reason: Unavailable) -> bool:
+    is_in_other_environment = bool(address.environment)
+    if is_in_other_environment:
+        return reason.is_pending
     producer = survey.resolutions[address.unit]
-    return not producer.decision.readable or producer.retest is not None
+    has_current_receipt = producer.decision.readable
+    must_repeat_test = producer.retest is not None
+    return not has_current_receipt or must_repeat_test
