@@ -49,11 +49,11 @@ def read_activity(invocation: Invocation, revision: str | None) -> Activity:
         except NylError as error:
             if error.diagnostic.code is not Code.STATE_MISSING:
                 unavailable.append(name)
-    _prefetch(store.access for store, _ in states.values())
+    _prefetch_history(store.access for store, _ in states.values())
     runs: list[RecentRun] = []
     for name, (store, snapshot) in states.items():
         try:
-            runs += [_run(name, entry) for entry in history(store.access, snapshot, limit=_RUNS_PER_ENVIRONMENT)]
+            runs += [_run(name, commit) for commit in history(store.access, snapshot, limit=_RUNS_PER_ENVIRONMENT)]
         except NylError:
             unavailable.append(name)
     return Activity(
@@ -76,7 +76,7 @@ def _holds(states: Mapping[str, ReadState]) -> dict[tuple[str, str], Hold]:
     }
 
 
-def _prefetch(accesses: Iterable[StateAccess]) -> None:
+def _prefetch_history(accesses: Iterable[StateAccess]) -> None:
     """Deepen a shallow clone with one fetch per remote, instead of one per environment."""
     by_remote = defaultdict[str, list[StateAccess]](list)
     for access in accesses:
@@ -87,51 +87,50 @@ def _prefetch(accesses: Iterable[StateAccess]) -> None:
             group[0].remote.fetch_depth(_RUNS_PER_ENVIRONMENT, *(ref for access in group for ref in access.refs.state))
 
 
-def _run(environment: str, entry: TransitionCommit) -> RecentRun:
-    summary = entry.record.summary
-    trailers = entry.record.trailers
+def _run(environment: str, commit: TransitionCommit) -> RecentRun:
+    summary = commit.record.summary
+    trailers = commit.record.trailers
     operation = trailers.get(OPERATION, "")
-    units = {name: _mapping(unit) for name, unit in entry.record.units.items()}
-    failed_attestations = tuple(f"{name}/{failure}" for name, unit in units.items() for failure in _failures(unit))
+    units = {name: _mapping(unit) for name, unit in commit.record.units.items()}
+    failures = tuple(f"{name}/{failure}" for name, unit in units.items() for failure in _failed_attestations(unit))
     return RecentRun(
         environment=environment,
-        at=entry.at,
+        at=commit.at,
         operation="rollback" if summary.get("rollback") is True else operation,
-        author=entry.author,
+        author=commit.author,
         source=trailers.get(SOURCE_COMMIT) or str(summary.get("sourceCommit", "")),
         runner=trailers.get(RUNNER, ""),
         reason=_reason(operation, summary, units.values()),
         results=_result_counts(summary, units.values()),
-        approvers=_approvers(summary),
-        waived=entry.record.waived,
-        failed_attestations=failed_attestations,
+        approvers=_grouped_approvers(summary),
+        waived=commit.record.waived,
+        failed_attestations=failures,
     )
 
 
 def _reason(operation: str, summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> str:
     """Return the first reason that a person gave, wherever the operation has stored it."""
-    places = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
+    entries = [summary, _mapping(summary.get("requested")), _mapping(summary.get("reapplied"))]
     # In other operations, a unit's reason can quote tool output. The page omits that, because it may be public.
     if operation in ("hold", "resume"):
-        places += units
-    return next((str(place["reason"]) for place in places if place.get("reason")), "")
+        entries += units
+    return next((str(entry["reason"]) for entry in entries if entry.get("reason")), "")
 
 
 def _result_counts(summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> Counter[str]:
     """Count the units by result or finding, as in `{"executed": 2}`. The result of `nyl attest` counts too."""
     # A unit with a failed attestation counts as `failing` instead of a success.
-    outcomes = [{"result": "failing"} if _hides_failure(unit) else unit for unit in units]
-    outcomes.append(_mapping(summary.get("attestation")))
-    return Counter(str(outcome[key]) for outcome in outcomes for key in ("result", "finding") if key in outcome)
+    entries = [{"result": "failing"} if _succeeded(unit) and _failed_attestations(unit) else unit for unit in units]
+    entries.append(_mapping(summary.get("attestation")))
+    return Counter(str(entry[key]) for entry in entries for key in ("result", "finding") if key in entry)
 
 
-def _hides_failure(unit: Mapping[str, Any]) -> bool:
-    """Return whether a unit's summary entry has a successful result although an attestation failed."""
+def _succeeded(unit: Mapping[str, Any]) -> bool:
     result = unit.get("result") or unit.get("finding")
-    return result in ("executed", "current", "imported", "recovered", "clean") and bool(_failures(unit))
+    return result in ("executed", "current", "imported", "recovered", "clean")
 
 
-def _failures(unit: Mapping[str, Any]) -> list[str]:
+def _failed_attestations(unit: Mapping[str, Any]) -> list[str]:
     """Return the failed attestations in a unit's summary entry."""
     return [name for name, result in _mapping(unit.get("attestations")).items() if result == "fail"]
 
@@ -141,17 +140,17 @@ def _mapping(value: object) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
+def _grouped_approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
     """Group the approved units by their approvers. The operation's requester is listed too, without units."""
     approved_units = defaultdict[Approvers, list[str]](list)
     if "identity" in (requested := _mapping(summary.get("requested"))):
-        approved_units[_people(requested)] = []
+        approved_units[_read_approvers(requested)] = []
     for unit, approval in _mapping(summary.get("approvals")).items():
-        approved_units[_people(_mapping(approval))].append(unit)
+        approved_units[_read_approvers(_mapping(approval))].append(unit)
     return tuple(replace(people, units=tuple(units)) for people, units in approved_units.items())
 
 
-def _people(record: Mapping[str, Any]) -> Approvers:
+def _read_approvers(record: Mapping[str, Any]) -> Approvers:
     """Read an approval or a request. `by` has the names, and `identity` is how they were found, such as `verified`."""
     by = record.get("by") or []
     names = tuple(map(str, by if isinstance(by, list) else [by]))

@@ -15,7 +15,7 @@ from nyl.engine.removal.dependents import ForeignDependents
 from nyl.engine.rules.approvals import Approvals
 from nyl.engine.rules.teardown import teardown_order
 
-_STOPS = frozenset({Result.FAILED, Result.UNCERTAIN, Result.AWAITING_APPROVAL})
+_FAIL_FAST_RESULTS = frozenset({Result.FAILED, Result.UNCERTAIN, Result.AWAITING_APPROVAL})
 
 
 def first_pass(request: ReconcileRequest) -> ReconcileRequest:
@@ -41,18 +41,20 @@ def finish_teardowns(
     deferred = {
         name: section
         for name, section in sections.items()
-        if _blocked(section) and not _stopped(states, request, section)
+        if _units_with_dependents(section) and not _must_stop(states, request, section)
     }
     updated = {}
     for name in _consumers_first(states, deferred):
         first = deferred[name]
-        dependents = _dependents(states, name)
-        if request.deletions.dependents or any(not dependents(unit) for unit in _blocked(first)):
-            updated[name] = _merge(first, run(name, _second_pass(request, first)))
+        dependents_of = _dependents_finder(states, name)
+        allows_dependents = request.deletions.dependents
+        if allows_dependents or any(not dependents_of(unit) for unit in _units_with_dependents(first)):
+            second = run(name, _second_pass(request, first))
+            updated[name] = _merge(first, second)
     return updated
 
 
-def _blocked(section: EnvironmentReport) -> list[str]:
+def _units_with_dependents(section: EnvironmentReport) -> list[str]:
     return [
         diagnostic.unit
         for diagnostic in section.diagnostics
@@ -60,41 +62,44 @@ def _blocked(section: EnvironmentReport) -> list[str]:
     ]
 
 
-def _stopped(states: States, request: ReconcileRequest, section: EnvironmentReport) -> bool:
-    return states.workspace.cancelled() or (request.fail_fast and any(row.verdict in _STOPS for row in section.units))
+def _must_stop(states: States, request: ReconcileRequest, section: EnvironmentReport) -> bool:
+    if states.workspace.cancelled():
+        return True
+    return request.fail_fast and any(row.verdict in _FAIL_FAST_RESULTS for row in section.units)
 
 
 def _consumers_first(states: States, deferred: Mapping[str, EnvironmentReport]) -> tuple[str, ...]:
     """Order environments by their recorded references, because source no longer declares the leaving units."""
-    consumers = {}
+    consumers_of = {}
     for name, section in deferred.items():
-        dependents = _dependents(states, name)
-        consumers[name] = {user.environment for unit in _pending(section) for user in dependents(unit)}
-    return teardown_order(
-        {name: frozenset(producer for producer in deferred if name in consumers[producer]) for name in deferred}
-    )
+        dependents_of = _dependents_finder(states, name)
+        consumers_of[name] = {each.environment for unit in _pending_teardowns(section) for each in dependents_of(unit)}
+    producers_of = {name: frozenset(other for other in deferred if name in consumers_of[other]) for name in deferred}
+    return teardown_order(producers_of)
 
 
-def _dependents(states: States, name: str) -> ForeignDependents:
+def _dependents_finder(states: States, name: str) -> ForeignDependents:
     return ForeignDependents(states, name, states.workspace.worktree.environments)
 
 
-def _pending(section: EnvironmentReport) -> frozenset[str]:
+def _pending_teardowns(section: EnvironmentReport) -> frozenset[str]:
     return frozenset(row.unit for row in section.units if row.verdict is Result.PENDING_TEARDOWN)
 
 
 def _merge(first: EnvironmentReport, second: EnvironmentReport) -> EnvironmentReport:
     """Combine both runs' sections. The second run's results replace those of the pending units."""
-    settled = {row.unit for row in first.units} - _pending(first)
-    units = {row.unit: row for row in second.units if row.unit not in settled}
-    first_diagnostics = [each for each in first.diagnostics if each.unit not in units]
+    finished_in_first = {row.unit for row in first.units} - _pending_teardowns(first)
+    second_rows = {row.unit: row for row in second.units if row.unit not in finished_in_first}
+    first_rows = [row for row in first.units if row.unit not in second_rows]
+    first_diagnostics = [each for each in first.diagnostics if each.unit not in second_rows]
     second_diagnostics = [each for each in second.diagnostics if each.code is not Code.PLAN_UNITS_LEAVING]
     details = dict(first.details)
     for key, value in second.details.items():
         details[key] = {**details.get(key, {}), **value} if isinstance(value, Mapping) else value
+    base = second if second.written else first
     return replace(
-        second if second.written else first,
-        units=(*(row for row in first.units if row.unit not in units), *units.values()),
+        base,
+        units=(*first_rows, *second_rows.values()),
         written=first.written | second.written,
         leaving=first.leaving,
         imported=first.imported + second.imported,
@@ -109,4 +114,4 @@ def _merge(first: EnvironmentReport, second: EnvironmentReport) -> EnvironmentRe
 
 def _second_pass(request: ReconcileRequest, first: EnvironmentReport) -> ReconcileRequest:
     """Limit the run to pending teardowns, so that no unit is attempted twice in one invocation."""
-    return replace(request, deletions=replace(request.deletions, only=True, scope=_pending(first)))
+    return replace(request, deletions=replace(request.deletions, only=True, scope=_pending_teardowns(first)))

@@ -213,14 +213,16 @@ def run_unit_tool(
     state_before = state_version(tool) if compares_state else None
     progress(f"running {program} for {unit.name}")
     result = context.run_native(tool, write)
-    problem = interruption_reason(program, result, resolved.timeout)
+    interruption = interruption_reason(program, result, resolved.timeout)
+    outcome = ToolOutcome(problem=interruption or "", result=result, cancelled=result.cancelled)
     if result.start_error is not None:
-        return ToolOutcome(problem=problem or "", result=result, cancelled=result.cancelled, is_unchanged=True)
-    is_comparable = state_before is not None and problem is None and _has_saved_state(tool, result)
+        return replace(outcome, is_unchanged=True)
+    if interruption is not None:
+        return outcome
+    is_comparable = state_before is not None and _has_saved_state(tool, result)
     is_unchanged = is_comparable and state_version(tool) == state_before
-    if problem is None and result.exit_code != 0:
-        problem = f"{program} exited with code {result.exit_code}"
-    return ToolOutcome(problem=problem or "", result=result, cancelled=result.cancelled, is_unchanged=is_unchanged)
+    problem = "" if result.exit_code == 0 else f"{program} exited with code {result.exit_code}"
+    return replace(outcome, problem=problem, is_unchanged=is_unchanged)
 
 
 def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "UnitContext") -> Report | None:
@@ -230,7 +232,8 @@ def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "Un
     except NylError as error:
         context.warnings.append(_not_withdrawn_warning(operation.environment, recorder.document.unit.name, error))
         return None
-    return report if report.environments[0].written else None
+    wrote_commit = bool(report.environments[0].written)
+    return report if wrote_commit else None
 
 
 def _has_saved_state(tool: NativeCommand, result: ToolResult) -> bool:
@@ -257,7 +260,7 @@ def _report(
         section = EnvironmentReport(environment, diagnostics=(*warnings, problem))
         return Report(ReportKind.OPERATION, (section,), operation=OPERATION)
     (section,) = result.report.environments
-    problems = _problems(request, unit, result)
+    problems = _tool_errors(request, unit, result)
     section = replace(section, diagnostics=(*section.diagnostics, *warnings, *problems))
     details = {
         **result.report.details,
@@ -294,7 +297,7 @@ def _not_withdrawn_warning(environment: str, unit: str, error: NylError) -> Diag
     )
 
 
-def _problems(request: ExecRequest, unit: str, result: _RepairResult) -> tuple[Diagnostic, ...]:
+def _tool_errors(request: ExecRequest, unit: str, result: _RepairResult) -> tuple[Diagnostic, ...]:
     outcome = result.outcome
     if not outcome.problem:
         return ()

@@ -53,9 +53,10 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     recorded = units.read((document,))[name]
     if isinstance(recorded, NylError):
         raise recorded
-    receipt = ReceiptFacts(allows_empty_secrets=predates_empty_secret_check(document, snapshot.observed.get(name)))
+    allows_empty_secrets = predates_empty_secret_check(document, snapshot.observed.get(name))
+    receipt = ReceiptFacts(allows_empty_secrets=allows_empty_secrets)
 
-    def work(context: "UnitContext") -> ToolOutcome:
+    def unlock(context: "UnitContext") -> ToolOutcome:
         def show(text: str) -> None:
             for line in text.splitlines():
                 context.sink(line)
@@ -64,8 +65,9 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
         return run_unit_tool(recorded, receipt, unlock_arguments(lock_id), context, show, progress)
 
     with open_executor(Invocation.unrendered(workspace), units) as executor:
-        outcome = executor.work(recorded.unit, recorded.place, work, recorded=receipt, operation=UnitOperation.NATIVE)
-    outcome = ToolOutcome(outcome.message) if isinstance(outcome, Failed) else outcome
+        outcome = executor.work(recorded.unit, recorded.place, unlock, recorded=receipt, operation=UnitOperation.NATIVE)
+    if isinstance(outcome, Failed):
+        outcome = ToolOutcome(problem=outcome.message)
     if outcome.problem:
         raise NylError(
             Code.RUN_CANCELLED if outcome.cancelled else Code.EXEC_FAILED,
@@ -80,8 +82,9 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
 
 def _last_started(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
     """Return the unit's latest document. That of a killed run is on its run ref until the run is imported."""
-    runs = (snapshot.runs[run] for run in sorted(snapshot.runs, reverse=True))
-    document = next((run.desired[unit] for run in runs if unit in run.desired), snapshot.desired.get(unit))
+    newest_first = (snapshot.runs[run_id] for run_id in sorted(snapshot.runs, reverse=True))
+    on_run_refs = (run.desired[unit] for run in newest_first if unit in run.desired)
+    document = next(on_run_refs, snapshot.desired.get(unit))
     if document is None or document.unit.uid is None:
         fix = Sentence("run ", command("reconcile", snapshot.environment), " first, which records the unit's backend")
         raise no_such_unit(snapshot.environment, unit, snapshot.desired, fix)
@@ -91,12 +94,15 @@ def _last_started(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
 def _check_idle(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> None:
     """Reject the command if the lock may belong to a live run."""
     status = assess_lease(snapshot.lease, snapshot.runs, workspace.clock.now())
-    if status.importable or status.holder is None:
+    is_free_or_dead = status.importable
+    if is_free_or_dead or status.holder is None:
         return
     holder = status.holder
     environment = snapshot.environment
     run = snapshot.runs.get(holder.run)
-    if unit in (*(run.record.executing if run else ()), *(snapshot.lease.executing if snapshot.lease else ())):
+    is_executing_on_run_ref = run is not None and unit in run.record.executing
+    is_executing_on_lease = snapshot.lease is not None and unit in snapshot.lease.executing
+    if is_executing_on_run_ref or is_executing_on_lease:
         raise NylError(
             Code.LEASE_HELD,
             f"Run {holder.run} by {holder.runner} is running unit {unit}, so the lock may be in use.",

@@ -139,17 +139,18 @@ class ListedState(Struct, frozen=True):
 
 def list_environments(workspace: Workspace, names: Sequence[str]) -> list[ListedEnvironment]:
     """List the named environments, or else the declared ones, the states without a declaration, and the previews."""
+    lists_all = not names
     selected = _select(workspace, names)
     declared = workspace.worktree.declared
-    listed = [_listed(declared[name]) for name in selected if name in declared]
+    listed = [_listed_environment(declared[name]) for name in selected if name in declared]
     states = States(workspace)
     selects_preview = any(name not in declared for name in selected)
     uses_previews = workspace.worktree.has_templates
     previews = []
-    if selects_preview or (uses_previews and not names):
+    if selects_preview or (lists_all and uses_previews):
         states.batch_all()
-        previews = [each for each in states.readable_previews() if not names or each.environment in names]
-    if not names:
+        previews = [each for each in states.readable_previews() if lists_all or each.environment in names]
+    if lists_all:
         for name, refs in states.undeclared_states().items():
             listed.append(ListedEnvironment(name, {}, "not declared", refs.desired_ref, refs.observed_ref, file=None))
     # In a project with previews, every row has the fields of a preview.
@@ -160,8 +161,8 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
 
 def list_units(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[ListedUnit]:
     """List declared and recorded units, or only recorded ones with `revision`. An uninitialized state has none."""
-    states, selected = _batch(workspace, names)
-    return [unit for name in selected for unit in _units(states, name, revision)]
+    states, selected = _states_and_names(workspace, names)
+    return [unit for name in selected for unit in _listed_units(states, name, revision)]
 
 
 def list_outputs(workspace: Workspace, names: Sequence[str], revision: str | None) -> list[ListedOutput]:
@@ -211,7 +212,7 @@ def list_promotions(workspace: Workspace, names: Sequence[str], revision: str | 
         stored = codec.plain(codec.PROMOTION_RECORD, record)
         return {"environment": name, "applied": summary.applied, **problem, **stored}
 
-    states, selected = _batch(workspace, names)
+    states, selected = _states_and_names(workspace, names)
     # A missing state is an error only for an environment that was named.
     read = _snapshot if names else _snapshot_if_initialized
     return [
@@ -249,7 +250,7 @@ def unit_graph(workspace: Workspace, name: str) -> UnitGraph:
     )
     nodes = dict.fromkeys([*units, *(edge.producer for edge in edges)])
     needs = {node: {edge.producer for edge in edges if edge.consumer == node} for node in nodes}
-    return UnitGraph(name, _ordered(needs), edges)
+    return UnitGraph(name, _in_dependency_order(needs), edges)
 
 
 def output_value(
@@ -261,7 +262,7 @@ def output_value(
     """
     # `pointer` is a reference's location in a spec, and this one is in none.
     reference = Reference(pointer="", producer=UnitAddress(unit, environment), output=output)
-    return _value(workspace, environment, reference, revision, allow_stale=allow_stale)
+    return _resolve_reference(workspace, environment, reference, revision, allow_stale=allow_stale)
 
 
 def artifact_value(
@@ -278,7 +279,7 @@ def artifact_value(
     reference = Reference(
         pointer="", producer=UnitAddress(unit, environment), artifact=artifact, artifact_pointer=pointer
     )
-    return _value(workspace, environment, reference, revision, allow_stale=allow_stale)
+    return _resolve_reference(workspace, environment, reference, revision, allow_stale=allow_stale)
 
 
 def unit_documents(
@@ -300,11 +301,11 @@ def unit_documents(
         raise _unrecorded_unit(environment, unit, {*snapshot.desired, *snapshot.observed}, part)
     if part:
         return stored[part]
-    checks = {
+    derived = {
         "attestations": attestations_data(unit_attestation_reports(snapshot, unit)),
         "health": health_of(observed, snapshot),
     }
-    return {**stored, **{key: value for key, value in checks.items() if value}}
+    return {**stored, **{key: value for key, value in derived.items() if value}}
 
 
 def list_states(workspace: Workspace, environment: str, limit: int) -> list[ListedState]:
@@ -343,7 +344,7 @@ def _describe_source(source: EnvironmentSource) -> str:
     return source.commit or source.revision or "working tree's commit"
 
 
-def _listed(environment: Environment) -> ListedEnvironment:
+def _listed_environment(environment: Environment) -> ListedEnvironment:
     state = environment.state
     source = _describe_source(environment.source)
     return ListedEnvironment(
@@ -368,7 +369,7 @@ def _select(workspace: Workspace, names: Sequence[str]) -> list[str]:
     return [environment.name for environment in selected_environments(workspace, Selection(tuple(names)))]
 
 
-def _batch(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str]]:
+def _states_and_names(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str]]:
     """Select environments whose states are fetched together."""
     states = States(workspace)
     selected = _select(workspace, names)
@@ -376,20 +377,20 @@ def _batch(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str
     return states, selected
 
 
-def _units(states: States, name: str, revision: str | None) -> list[ListedUnit]:
+def _listed_units(states: States, name: str, revision: str | None) -> list[ListedUnit]:
     project = states.workspace.worktree
     declared = {} if revision else project.render(project.environments[name]).units
     snapshot = _snapshot_if_initialized(states, name, revision)
     desired, observed = (snapshot.desired, snapshot.observed) if snapshot else ({}, {})
     listed = []
     for unit in sorted({*declared, *desired, *observed}):
-        known = desired.get(unit) or observed.get(unit)
+        document = desired.get(unit) or observed.get(unit)
         receipt = observed[unit].receipt if unit in observed else None
         listed.append(
             ListedUnit(
                 environment=name,
                 unit=unit,
-                kind=_kind(declared.get(unit), known.unit if known else None),
+                kind=_kind(declared.get(unit), document.unit if document else None),
                 state=_lifecycle(desired.get(unit)),
                 run=receipt.run if receipt else None,
                 file=str(declared[unit].location) if unit in declared else None,
@@ -423,13 +424,14 @@ def _kind(declared: RenderedUnit | None, recorded: UnitIdentity | None) -> str:
 
 def _lifecycle(document: DesiredUnit | None) -> str | None:
     """Return the recorded lifecycle. A unit without an incarnation has one only while it is held."""
-    if document is None or (document.unit.uid is None and document.hold is None):
+    if document is None:
         return None
-    return document.lifecycle.value
+    has_incarnation = document.unit.uid is not None
+    return document.lifecycle.value if has_incarnation or document.hold is not None else None
 
 
 def _snapshots(workspace: Workspace, names: Sequence[str], revision: str | None) -> Iterator[tuple[str, StateSnapshot]]:
-    states, selected = _batch(workspace, names)
+    states, selected = _states_and_names(workspace, names)
     for name in selected:
         yield name, _snapshot(states, name, revision)
 
@@ -442,7 +444,7 @@ def _receipts(workspace: Workspace, names: Sequence[str], revision: str | None) 
                 yield name, unit, observed.receipt
 
 
-def _ordered(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
+def _in_dependency_order(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
     from graphlib import CycleError
 
     try:
@@ -451,7 +453,7 @@ def _ordered(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
         return tuple(sorted(needs))
 
 
-def _value(
+def _resolve_reference(
     workspace: Workspace, environment: str, reference: Reference, revision: str | None, *, allow_stale: bool
 ) -> Any:
     """Read a value from the producer's receipt. In the latest state, it must also be current at the source commit."""
@@ -470,21 +472,13 @@ def _value(
     else:
         return receipt.value(reference)
 
-    stale = _last_receipt(unit, observed, read_artifact) if allow_stale else None
-    update = Sentence("run ", command("reconcile", environment))
-    if stale is None:
-        raise _unresolved(environment, reference, unavailable, update)
-    workspace.listener(
-        Diagnostic(
-            Code.VALUE_UNRESOLVED,
-            Sentence(f"Using the last recorded value of {reference}: ", unavailable.reason, "."),
-            update,
-            Severity.WARNING,
-            environment,
-            unit,
-        )
-    )
-    return stale.value(reference)
+    stale_receipt = _last_receipt(unit, observed, read_artifact) if allow_stale else None
+    fix = Sentence("run ", command("reconcile", environment))
+    if stale_receipt is None:
+        raise _unresolved(environment, reference, unavailable, fix)
+    message = Sentence(f"Using the last recorded value of {reference}: ", unavailable.reason, ".")
+    workspace.listener(Diagnostic(Code.VALUE_UNRESOLVED, message, fix, Severity.WARNING, environment, unit))
+    return stale_receipt.value(reference)
 
 
 def _unrecorded_unit(environment: str, unit: str, known: Iterable[str], part: str | None = None) -> NylError:
@@ -516,11 +510,11 @@ def _last_receipt(unit: str, observed: ObservedUnit | None, read: ArtifactReader
     return ProducerReceipt(observed.receipt, provenance, read)
 
 
-def _unresolved(environment: str, reference: Reference, unavailable: Unavailable, update: str) -> NylError:
+def _unresolved(environment: str, reference: Reference, unavailable: Unavailable, fix: str) -> NylError:
     return NylError(
         Code.VALUE_UNRESOLVED,
         Sentence(f"Cannot resolve {reference}: ", unavailable.reason, "."),
-        Sentence(update, "; --allow-stale prints the last recorded value"),
+        Sentence(fix, "; --allow-stale prints the last recorded value"),
         environment=environment,
         unit=reference.producer.unit,
     )

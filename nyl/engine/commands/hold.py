@@ -29,7 +29,7 @@ from nyl.state.model.documents import Hold, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.state.storage.errors import LeaseUnavailable
 
-_SHORT_OPERATION = timedelta(seconds=30)
+_MINIMUM_LEASE_WAIT = timedelta(seconds=30)
 """The minimum wait for the lease if the holds cannot be sent to the command that has it."""
 
 _TRIES = 3
@@ -78,7 +78,7 @@ class _HoldRequest(Struct, frozen=True):
     def unknown_unit_warnings(self, environment: str, recorded: frozenset[str]) -> tuple[Diagnostic, ...]:
         """Return a warning for each unit that is neither declared nor recorded."""
         known = recorded | self.kinds.keys()
-        return tuple(_unknown_unit(environment, unit, known) for unit in self.units if unit not in known)
+        return tuple(_unknown_unit_warning(environment, unit, known) for unit in self.units if unit not in known)
 
 
 def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], reason: str) -> Report:
@@ -88,24 +88,24 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
     """
     request = _hold_request(workspace, operation, units, reason)
     # The first attempt ignores --wait-lease, so that a run in progress receives the holds immediately.
-    attempt = replace(operation, wait_lease=None)
+    wait: timedelta | None = None
     for _ in range(_TRIES):
         try:
-            return operate_after_import(workspace, attempt, request.state_change)
+            return operate_after_import(workspace, replace(operation, wait_lease=wait), request.state_change)
         except LeaseUnavailable as occupied:
             run_may_be_alive = occupied.held  # False if the lease belongs to a dead run.
+            next_wait = operation.wait_lease or timedelta(0)
             if run_may_be_alive:
                 report = _send(workspace, operation, request, occupied)
                 if report is not None:
                     return report
+                next_wait = max(next_wait, _MINIMUM_LEASE_WAIT)
             # The holds were not sent, so try again and wait for the lease.
-            minimum_wait = _SHORT_OPERATION if run_may_be_alive else timedelta(0)
-            wait = max(operation.wait_lease or timedelta(0), minimum_wait)
-            has_already_waited = attempt.wait_lease == wait
-            if has_already_waited or not wait:
+            has_already_waited = next_wait == wait
+            if has_already_waited or next_wait <= timedelta(0):
                 raise
-            attempt = replace(operation, wait_lease=wait)
-    return operate_after_import(workspace, attempt, request.state_change)
+            wait = next_wait
+    return operate_after_import(workspace, replace(operation, wait_lease=wait), request.state_change)
 
 
 def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]) -> Report:
@@ -141,9 +141,9 @@ def _send(
     """Send the holds to the run that has the lease. Return None if it does not read holds."""
     run = occupied.holder.run
     identity = commit_identity(workspace, operation.author)
-    record = request.hold_by(Actor(identity, run, workspace.clock.now()))
+    new_hold = request.hold_by(Actor(identity, run, workspace.clock.now()))
     store = state_of(workspace, operation.environment)
-    if not store.send_holds(run, dict.fromkeys(request.units, record), identity, occupied.tips):
+    if not store.send_holds(run, dict.fromkeys(request.units, new_hold), identity, occupied.tips):
         return None
     details = {"held": sorted(request.units), "writtenBy": f"run {run}, which holds {operation.environment} now"}
     section = EnvironmentReport(operation.environment)
@@ -186,7 +186,7 @@ def _summary_entry(result: str, reason: str) -> dict[str, str]:
     return {"result": result, **({"reason": reason} if reason else {})}
 
 
-def _unknown_unit(environment: str, unit: str, known: frozenset[str]) -> Diagnostic:
+def _unknown_unit_warning(environment: str, unit: str, known: frozenset[str]) -> Diagnostic:
     suggestion = did_you_mean(unit, known, "if it was mistyped,")
     return Diagnostic(
         Code.UNIT_UNKNOWN,
