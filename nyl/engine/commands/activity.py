@@ -83,7 +83,7 @@ def _prefetch_history(accesses: Iterable[StateAccess]) -> None:
         if access.repository.is_shallow:
             by_remote[access.remote.description].append(access)
     for group in by_remote.values():
-        with suppress(NylError):  # `history` fails for the environments that needed this fetch.
+        with suppress(NylError):  # `history` raises later for each environment that needed this fetch.
             group[0].remote.fetch_depth(_RUNS_PER_ENVIRONMENT, *(ref for access in group for ref in access.refs.state))
 
 
@@ -118,8 +118,10 @@ def _reason(operation: str, summary: Mapping[str, Any], units: Iterable[Mapping[
 
 
 def _result_counts(summary: Mapping[str, Any], units: Iterable[Mapping[str, Any]]) -> Counter[str]:
-    """Count the units by result or finding, as in `{"executed": 2}`. The result of `nyl attest` counts too."""
-    # A unit with a failed attestation counts as `failing` instead of a success.
+    """Count the units by result or finding, as in `{"executed": 2}`. The result of `nyl attest` counts too.
+
+    A unit that succeeded but has a failed attestation, like `db` in the example above, counts as `failing`.
+    """
     entries = [{"result": "failing"} if _succeeded(unit) and _failed_attestations(unit) else unit for unit in units]
     entries.append(_mapping(summary.get("attestation")))
     return Counter(str(entry[key]) for entry in entries for key in ("result", "finding") if key in entry)
@@ -131,7 +133,6 @@ def _succeeded(unit: Mapping[str, Any]) -> bool:
 
 
 def _failed_attestations(unit: Mapping[str, Any]) -> list[str]:
-    """Return the failed attestations in a unit's summary entry."""
     return [name for name, result in _mapping(unit.get("attestations")).items() if result == "fail"]
 
 
@@ -142,6 +143,7 @@ def _mapping(value: object) -> Mapping[str, Any]:
 
 def _grouped_approvers(summary: Mapping[str, Any]) -> tuple[Approvers, ...]:
     """Group the approved units by their approvers. The operation's requester is listed too, without units."""
+    # Each key is an `Approvers` whose `units` are still empty.
     approved_units = defaultdict[Approvers, list[str]](list)
     if "identity" in (requested := _mapping(summary.get("requested"))):
         approved_units[_read_approvers(requested)] = []

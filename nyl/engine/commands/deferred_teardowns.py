@@ -1,7 +1,12 @@
-"""Order teardowns across the environments of one reconcile.
+"""Finish the teardowns that had to wait for another environment of the same reconcile.
 
-Environments run producers first, so a producer's teardown may find its consumers still recorded. After all
-environments have run, those with such teardowns run a second time, consumers first, for the pending teardowns only.
+Environments run producers first. Suppose that `shared` runs before `dev`, and that a commit removes both `shared/db`
+and its *dependent*, `dev/app`. The teardown of `db` stays *pending*, because the state of `dev` still has `app`.
+
+1. Every environment runs with the request from `first_pass`. `dev` tears down `app`.
+2. `finish_teardowns` runs `shared` a second time, only for its pending teardowns, and merges the two reports.
+
+A *section* is one environment's report, and has a *row* for each unit.
 """
 
 from collections.abc import Callable, Mapping
@@ -24,8 +29,8 @@ def first_pass(request: ReconcileRequest) -> ReconcileRequest:
 
 
 def approvals_in_scope(approvals: Approvals, request: ReconcileRequest) -> Approvals:
-    """Limit the approvals of a second pass to its pending teardowns."""
-    scope = request.deletions.scope
+    """In a second pass, keep only the approved change digests of the units whose teardown is pending."""
+    scope = request.deletions.scope  # `_second_pass` sets this to those units.
     if scope is None:
         return approvals
     return replace(approvals, digests={unit: digest for unit, digest in approvals.digests.items() if unit in scope})
@@ -37,7 +42,11 @@ def finish_teardowns(
     sections: Mapping[str, EnvironmentReport],
     run: Callable[[str, ReconcileRequest], EnvironmentReport],
 ) -> dict[str, EnvironmentReport]:
-    """Run the teardowns that their dependents no longer block, and return the updated sections."""
+    """Run the second pass, and return the merged section of each environment that ran again.
+
+    `sections` are the first pass's, by environment. `run` reconciles one environment. An environment runs again if one
+    of its units no longer has dependents in other environments, or with --allow-dependents.
+    """
     deferred = {
         name: section
         for name, section in sections.items()
@@ -55,6 +64,7 @@ def finish_teardowns(
 
 
 def _units_with_dependents(section: EnvironmentReport) -> list[str]:
+    """Return the units that were not torn down because other units use them."""
     return [
         diagnostic.unit
         for diagnostic in section.diagnostics
@@ -69,7 +79,10 @@ def _must_stop(states: States, request: ReconcileRequest, section: EnvironmentRe
 
 
 def _consumers_first(states: States, deferred: Mapping[str, EnvironmentReport]) -> tuple[str, ...]:
-    """Order environments by their recorded references, because source no longer declares the leaving units."""
+    """Sort the environments so that each comes before those whose pending units it uses.
+
+    This uses the dependencies in nyl's state, because the source no longer declares the removed units.
+    """
     consumers_of = {}
     for name, section in deferred.items():
         dependents_of = _dependents_finder(states, name)
@@ -79,6 +92,7 @@ def _consumers_first(states: States, deferred: Mapping[str, EnvironmentReport]) 
 
 
 def _dependents_finder(states: States, name: str) -> ForeignDependents:
+    """Return a function that lists a unit's dependents in other environments. Its first call reads their states."""
     return ForeignDependents(states, name, states.workspace.worktree.environments)
 
 
@@ -87,15 +101,17 @@ def _pending_teardowns(section: EnvironmentReport) -> frozenset[str]:
 
 
 def _merge(first: EnvironmentReport, second: EnvironmentReport) -> EnvironmentReport:
-    """Combine both runs' sections. The second run's results replace those of the pending units."""
+    """Combine an environment's sections from both passes. The second pass replaces the rows of the pending units."""
     finished_in_first = {row.unit for row in first.units} - _pending_teardowns(first)
     second_rows = {row.unit: row for row in second.units if row.unit not in finished_in_first}
     first_rows = [row for row in first.units if row.unit not in second_rows]
     first_diagnostics = [each for each in first.diagnostics if each.unit not in second_rows]
+    # Drop the second pass's warning that lists the removed units.
     second_diagnostics = [each for each in second.diagnostics if each.code is not Code.PLAN_UNITS_LEAVING]
     details = dict(first.details)
     for key, value in second.details.items():
         details[key] = {**details.get(key, {}), **value} if isinstance(value, Mapping) else value
+    # The other fields, such as the state's commits, come from the second pass only if it wrote to the state.
     base = second if second.written else first
     return replace(
         base,

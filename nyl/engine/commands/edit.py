@@ -46,7 +46,7 @@ def create(workspace: Workspace, what: Editable, name: str, labels: Mapping[str,
     edit = creation_edit(workspace.worktree, workspace.worktree_files, what, name, labels=labels, kind=kind)
     if not edit.unset:
         return _apply_checked(workspace, edit, fixes={})
-    # The environment's units may not render until the user has filled in the file.
+    # Ignore the errors in the new environment, because its units may not render until those fields are filled in.
     _apply_checked(workspace, edit, fixes={}, ignored_environment=name)
     return replace(edit, warnings=(_unset_warning(edit, name),))
 
@@ -72,8 +72,8 @@ def delete(workspace: Workspace, what: Editable, name: str) -> Edit:
     fixes: dict[Code, str] = {}
     promotion_paths = (*project.paths_to(name), *project.paths_from(name))
     if promotion_paths:
-        # These PromotionPaths would refer to an unknown environment. The usual fix for that error suggests another
-        # environment, so replace it.
+        # After the deletion, these PromotionPaths would refer to an unknown environment, so `_apply_checked` fails.
+        # That error normally suggests another environment. Advise removing the paths instead.
         removals = " and ".join(f"PromotionPath {path.name}" for path in promotion_paths)
         fixes[Code.PROMOTION_INVALID] = f"remove {removals} first"
     warning = _deployed_warning(workspace, project.environments[name])
@@ -95,7 +95,7 @@ def _deployed_warning(workspace: Workspace, environment: Environment) -> Diagnos
     try:
         warning = abandoned_warning(States(workspace).snapshot_at(name, environment.state))
     except NylError as error:
-        # The environment has no state, or the one at its location belongs to another project or environment.
+        # Nothing is abandoned: there is no state, or the state belongs to another project or environment.
         if error.diagnostic.code in (Code.STATE_MISSING, Code.STATE_FOREIGN):
             return None
         message = f"Any deployed units of {name} keep running. Its state could not be read: {error.diagnostic.message}"
@@ -158,9 +158,9 @@ def _apply_checked(workspace: Workspace, edit: Edit, fixes: Mapping[Code, str], 
 
 
 def _all_locks(workspace: Workspace, target: str | None) -> list[SourceLock]:
-    """Return the locks of the environments and units, and those of the Kubernetes resources, or only a target's.
+    """Return the locks of all environments, units and Kubernetes resources, or only those of the given target.
 
-    Each search has its own `try`, so that the errors of both are raised together.
+    Each of the two searches has its own `try`, so that their errors are raised together.
     """
     project = workspace.worktree
     problems = Problems()

@@ -88,11 +88,11 @@ class _RepairResult(Struct, frozen=True):
 
 
 class _RepairRecorder(Struct):
-    """Records a repair, and withdraws it if the command changed nothing."""
+    """Builds the two changes to nyl's state. `operate` calls `record` or `withdraw` with the latest state."""
 
     workspace: Workspace
     document: DesiredUnit
-    """The unit as nyl's state described it when the checkout was prepared."""
+    """The unit's desired state, as it was read before the checkout was prepared."""
     arguments: tuple[str, ...]
     reason: str
     source_commit: str | None
@@ -148,7 +148,8 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
     identity = commit_identity(workspace, operation.author)
     (unit,) = named_units(operation.environment, (request.unit,))
     store = state_of(workspace, operation.environment)
-    # Read nyl's state without the lease. Only if a dead run is not imported yet, `take_lease` waits for that or fails.
+    # `imported_state` normally reads nyl's state without the lease. If it finds a dead run, it calls `take_lease`,
+    # which waits until another command has imported that run, or fails.
     take_lease = partial(take, workspace, store, operation, identity)
     snapshot = imported_state(store, workspace.clock.now(), take_lease)
     document = require_repairable(snapshot, unit, lambda desired: _supports_exec(workspace, desired))
@@ -176,6 +177,7 @@ def exec_unit_tool(workspace: Workspace, request: ExecRequest, write: Callable[[
             return _RepairResult(withdrawal_report, masked_arguments, outcome, is_withdrawn=True)
         return _RepairResult(report, masked_arguments, outcome)
 
+    # `executor.work` checks out the unit's files and calls `record_and_run`. It returns `Failed` if it cannot start.
     with open_executor(Invocation.unrendered(workspace, operation.author), units) as executor:
         result = executor.work(
             recorded_unit.unit,
@@ -198,7 +200,10 @@ def run_unit_tool(
     *,
     compares_state: bool = False,
 ) -> ToolOutcome:
-    """Prepare a recorded unit's tool and run it. With `compares_state`, read the tool's state before and after."""
+    """Have the unit's driver build the command for `arguments`, and run it.
+
+    With `compares_state`, compare the version of the tool's state before and after, to set `is_unchanged`.
+    """
     from nyl.units.commands.steps import interruption_reason
     from nyl.units.execution import native, state_version
 
@@ -213,7 +218,7 @@ def run_unit_tool(
     state_before = state_version(tool) if compares_state else None
     progress(f"running {program} for {unit.name}")
     result = context.run_native(tool, write)
-    interruption = interruption_reason(program, result, resolved.timeout)
+    interruption = interruption_reason(program, result, resolved.timeout)  # such as a timeout or a signal
     outcome = ToolOutcome(problem=interruption or "", result=result, cancelled=result.cancelled)
     if result.start_error is not None:
         return replace(outcome, is_unchanged=True)
@@ -239,7 +244,7 @@ def _withdraw(recorder: _RepairRecorder, operation: StateOperation, context: "Un
 def _has_saved_state(tool: NativeCommand, result: ToolResult) -> bool:
     """Return whether the tool has saved all of its changes in its state.
 
-    It has not if it left a file that the driver lists in `keeps`, such as Terraform's `errored.tfstate`.
+    `tool.keeps` lists the files in which a tool leaves unsaved changes, such as Terraform's `errored.tfstate`.
     """
     return result.exit_code in _ORDINARY_EXIT_CODES and not any(file.exists() for file in tool.keeps)
 

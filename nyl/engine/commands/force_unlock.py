@@ -1,6 +1,8 @@
-"""`nyl force-unlock`: remove a stale lock from a unit's native state, such as a Terraform state.
+"""`nyl force-unlock`: remove a stale lock from the state of a unit's tool.
 
-Only the lock changes, so the command needs no hold, takes no lease and records no repair.
+Suppose that a run is killed while Terraform has locked its state. This command checks out the unit's files, as
+`nyl exec` does, and runs `terraform force-unlock` there. Only the lock changes, so unlike `nyl exec`, it needs no hold,
+takes no lease and records nothing in nyl's state.
 """
 
 from functools import partial
@@ -53,6 +55,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     recorded = units.read((document,))[name]
     if isinstance(recorded, NylError):
         raise recorded
+    # nyl 0.1.0 accepted empty secrets, so allow them for a unit that this version may have deployed.
     allows_empty_secrets = predates_empty_secret_check(document, snapshot.observed.get(name))
     receipt = ReceiptFacts(allows_empty_secrets=allows_empty_secrets)
 
@@ -81,18 +84,21 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
 
 
 def _last_started(snapshot: StateSnapshot, unit: str) -> DesiredUnit:
-    """Return the unit's latest document. That of a killed run is on its run ref until the run is imported."""
+    """Return the desired state that the unit last started with.
+
+    Run refs are searched first, because a killed run's records reach nyl's state only when the run is imported.
+    """
     newest_first = (snapshot.runs[run_id] for run_id in sorted(snapshot.runs, reverse=True))
     on_run_refs = (run.desired[unit] for run in newest_first if unit in run.desired)
     document = next(on_run_refs, snapshot.desired.get(unit))
-    if document is None or document.unit.uid is None:
+    if document is None or document.unit.uid is None:  # Only a unit with an incarnation has a `uid`.
         fix = Sentence("run ", command("reconcile", snapshot.environment), " first, which records the unit's backend")
         raise no_such_unit(snapshot.environment, unit, snapshot.desired, fix)
     return document
 
 
 def _check_idle(workspace: Workspace, snapshot: StateSnapshot, unit: str) -> None:
-    """Reject the command if the lock may belong to a live run."""
+    """Reject the command if a live run is executing the unit, and so may be using the lock."""
     status = assess_lease(snapshot.lease, snapshot.runs, workspace.clock.now())
     is_free_or_dead = status.importable
     if is_free_or_dead or status.holder is None:

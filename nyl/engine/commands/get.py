@@ -138,17 +138,17 @@ class ListedState(Struct, frozen=True):
 
 
 def list_environments(workspace: Workspace, names: Sequence[str]) -> list[ListedEnvironment]:
-    """List the named environments, or else the declared ones, the states without a declaration, and the previews."""
+    """List the named environments. Without names, list all: the declared ones, undeclared states and previews."""
     lists_all = not names
     selected = _select(workspace, names)
     declared = workspace.worktree.declared
     listed = [_listed_environment(declared[name]) for name in selected if name in declared]
     states = States(workspace)
     selects_preview = any(name not in declared for name in selected)
-    uses_previews = workspace.worktree.has_templates
+    uses_previews = workspace.worktree.has_templates  # Previews are created from templates.
     previews = []
     if selects_preview or (lists_all and uses_previews):
-        states.batch_all()
+        states.batch_all()  # Fetch all states together.
         previews = [each for each in states.readable_previews() if lists_all or each.environment in names]
     if lists_all:
         for name, refs in states.undeclared_states().items():
@@ -260,7 +260,7 @@ def output_value(
 
     With `allow_stale`, an outdated receipt is read anyway, with a warning.
     """
-    # `pointer` is a reference's location in a spec, and this one is in none.
+    # `pointer` is a reference's location in a unit's spec. It is empty for a reference from the command line.
     reference = Reference(pointer="", producer=UnitAddress(unit, environment), output=output)
     return _resolve_reference(workspace, environment, reference, revision, allow_stale=allow_stale)
 
@@ -285,9 +285,9 @@ def artifact_value(
 def unit_documents(
     workspace: Workspace, environment: str, unit: str, part: str | None, revision: str | None
 ) -> Mapping[str, Any]:
-    """Return a unit's `desired` or `observed` document, or without `part` both, its attestations and health.
+    """Return the `part` of a unit's state: its `desired` or `observed` document.
 
-    Raises NYL-UNIT-UNKNOWN.
+    Without `part`, return both documents with the unit's attestations and health. Raises NYL-UNIT-UNKNOWN.
     """
     _, snapshot = recorded_state(workspace, environment, revision)
     desired = snapshot.desired.get(unit)
@@ -370,7 +370,7 @@ def _select(workspace: Workspace, names: Sequence[str]) -> list[str]:
 
 
 def _states_and_names(workspace: Workspace, names: Sequence[str]) -> tuple[States, list[str]]:
-    """Select environments whose states are fetched together."""
+    """Return a reader that fetches the selected environments' states together, and those environments' names."""
     states = States(workspace)
     selected = _select(workspace, names)
     states.batch(selected)
@@ -414,7 +414,7 @@ def _snapshot(states: States, name: str, revision: str | None) -> StateSnapshot:
 
 
 def _kind(declared: RenderedUnit | None, recorded: UnitIdentity | None) -> str:
-    """Return the incarnation's kind, falling back to the declared and then the recorded kind."""
+    """Return the recorded kind of a unit that has an incarnation. For any other unit, prefer the declared kind."""
     if recorded is not None and recorded.uid is not None:  # Only an incarnation has a `uid`.
         return recorded.kind
     if declared is not None:
@@ -423,7 +423,7 @@ def _kind(declared: RenderedUnit | None, recorded: UnitIdentity | None) -> str:
 
 
 def _lifecycle(document: DesiredUnit | None) -> str | None:
-    """Return the recorded lifecycle. A unit without an incarnation has one only while it is held."""
+    """Return the recorded lifecycle, such as `active`, if the unit has an incarnation or is held."""
     if document is None:
         return None
     has_incarnation = document.unit.uid is not None
@@ -445,6 +445,7 @@ def _receipts(workspace: Workspace, names: Sequence[str], revision: str | None) 
 
 
 def _in_dependency_order(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
+    """Sort producers before their consumers, or by name if there is a cycle."""
     from graphlib import CycleError
 
     try:
@@ -456,7 +457,11 @@ def _in_dependency_order(needs: Mapping[str, set[str]]) -> tuple[str, ...]:
 def _resolve_reference(
     workspace: Workspace, environment: str, reference: Reference, revision: str | None, *, allow_stale: bool
 ) -> Any:
-    """Read a value from the producer's receipt. In the latest state, it must also be current at the source commit."""
+    """Read a value from the producer's receipt.
+
+    The receipt must be usable according to nyl's state. Without `revision`, it must also be current at the source
+    commit. If either check fails, `allow_stale` reads the last receipt anyway, with a warning.
+    """
     store, snapshot = recorded_state(workspace, environment, revision)
     unit = reference.producer.unit
     desired = snapshot.desired.get(unit)
@@ -494,6 +499,7 @@ def _why_outdated(workspace: Workspace, producer: UnitAddress, snapshot: StateSn
     """Return why a unit's receipt is outdated at the source commit, or None if it is current."""
     name = producer.environment or ""
     invocation = open_invocation(workspace, Selection((name,)), SourceChoice(), requires_promotion=False)
+    # A survey finds each unit's status without writing, as `nyl status` does.
     survey = survey_environment(invocation, invocation.prepare(name), snapshot, evaluates_fingerprints=True)
     resolution = survey.resolutions.get(producer.unit)
     if resolution is None:

@@ -3,7 +3,7 @@
 `nyl hold -e prod --unit db` normally takes the lease and marks the unit as held in its *document*, its entry in the
 desired state. If another command has the lease, there are three cases:
 
-* A live run that executes units is sent the hold. It does not start `db`, and writes the hold with its results.
+* A live run that executes units receives the hold. That run does not start `db`, and writes the hold with its results.
 * A command that runs no units reads no holds, so `nyl hold` waits for the lease.
 * A dead run is imported first. If a person has broken its lease, `nyl hold` fails instead.
 """
@@ -33,7 +33,7 @@ _MINIMUM_LEASE_WAIT = timedelta(seconds=30)
 """The minimum wait for the lease if the holds cannot be sent to the command that has it."""
 
 _TRIES = 3
-"""The attempts that can fall back to sending the holds or waiting. The error of one more attempt is final."""
+"""How often `hold` handles an unavailable lease. It then makes one last attempt, and raises any error."""
 
 _NO_COMMIT = "0" * 40
 """Stands for HEAD in a repository that has no commit yet."""
@@ -43,13 +43,14 @@ _SHOWN_CHARACTERS = 64
 
 
 class _HoldRequest(Struct, frozen=True):
-    """The units to hold. One that the state lacks gets a new document, which needs a kind and a source commit."""
+    """The units to hold. `kinds` and `head` are used to create the document of a unit that the state lacks."""
 
     units: tuple[str, ...]
     reason: str
     kinds: dict[str, tuple[str, str]]
     """The apiVersion and kind of each unit that the working tree declares for the environment."""
     head: str
+    """The source commit for a new document, if the environment has not recorded one yet."""
 
     def state_change(self, snapshot: StateSnapshot, actor: Actor, _imported: Imported) -> StateChange:
         """Return the change that marks the units as held. Existing holds are unchanged."""
@@ -100,7 +101,7 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
                 if report is not None:
                     return report
                 next_wait = max(next_wait, _MINIMUM_LEASE_WAIT)
-            # The holds were not sent, so try again and wait for the lease.
+            # The holds were not sent. Try again with a wait, unless none is allowed or this attempt had the same wait.
             has_already_waited = next_wait == wait
             if has_already_waited or next_wait <= timedelta(0):
                 raise
@@ -109,7 +110,7 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
 
 
 def resume(workspace: Workspace, operation: StateOperation, units: Sequence[str]) -> Report:
-    """Lift holds, so that each unit continues as before the hold, or with its pending deletion.
+    """Lift holds. Each unit continues as before its hold, or with a deletion that was waiting for the hold to end.
 
     Raises NYL-UNIT-UNKNOWN for an unrecorded unit, and the errors of `operate_after_import`.
     """
@@ -138,7 +139,7 @@ def _invalid_name(environment: str, unit: str) -> NylError:
 def _send(
     workspace: Workspace, operation: StateOperation, request: _HoldRequest, occupied: LeaseUnavailable
 ) -> Report | None:
-    """Send the holds to the run that has the lease. Return None if it does not read holds."""
+    """Send the holds to the run that has the lease. Return None if that run does not read holds, or has ended."""
     run = occupied.holder.run
     identity = commit_identity(workspace, operation.author)
     new_hold = request.hold_by(Actor(identity, run, workspace.clock.now()))
