@@ -9,16 +9,21 @@ NYL-SOURCE-SUPERSEDED before any unit starts:
    another way would be deployed in its first, rejected form.
 3. `_check_approvals` stops it if the tip adds or tightens the `approval` of a unit that it may run.
 
-The first two describe each unit as an `Execution`, from which `undone_work` in `engine/rules/ancestry.py` decides.
+The first two compare each unit with a later commit, and store the result in an `Execution`. From these comparisons,
+`undone_work` in `engine/rules/ancestry.py` lists the work that the later commit undoes.
 
-A job whose work no newer commit undoes continues, so that a busy branch still gets deployed. However, if the tip
-changes a unit or a producer that it reads, the unit's plan may not delete or replace resources. If the tip is invalid,
-no plan may, and no teardown starts. `reviews.py` applies these limits to the deletions and replacements that a plan
-lists. A script lists none, so it runs even if it has a plan step.
+If no newer commit undoes its work, the job continues, so that a busy branch still gets deployed. Two limits remain,
+which `reviews.py` applies:
+
+* If the tip changes a unit or a producer that it reads, the unit's plan may not delete or replace resources.
+* If the tip is invalid, no unit's plan may do so, and no teardown starts.
+
+A script's plan lists no resources, so these limits do not stop a script from running.
 
 Commits are compared by a unit's *own inputs*: those that its producers do not supply. Here, a unit's *version* is its
 spec and files at one commit. Some units also have a *fingerprint*, a hash of further inputs that requires running the
-command in `spec.fingerprint` or rendering manifests. It may depend on any file.
+command in `spec.fingerprint` or rendering manifests. It may depend on any file. A *digest* hashes all own inputs,
+including the fingerprint.
 """
 
 from collections.abc import Callable, Mapping
@@ -72,8 +77,11 @@ def check_tip(
 ) -> "NewerTip | None":
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
-    `only` lists the units that the run may execute. If it lists any, the run deletes none. If it is empty, the run
-    only deletes.
+    `own` evaluates the units' inputs at the source commit. `resolver` has the status of the declared units, and
+    `lifecycle` has the leaving ones. `slots` are the checkouts in which fingerprint commands run.
+
+    `only` is None for a full run. With --unit, it lists the units to execute, and the run deletes none. An empty set
+    means that the run only deletes.
     """
     ledger = resolver.ledger
     executions = _pending_executions(resolver, only)
@@ -137,7 +145,8 @@ class NewerTip:
     def check(self, executions: list[str], deletions: Mapping[str, DesiredUnit], teardowns: list[DesiredUnit]) -> None:
         """Raise NYL-SOURCE-SUPERSEDED if the tip undoes any of this work, or a commit before it has reverted any.
 
-        A tip that is invalid and reverts nothing only limits the run.
+        `executions` names the units that may run. `deletions` has the leaving units, and `teardowns` those of them
+        whose resources would be destroyed. An invalid tip alone raises nothing, and only limits the run.
         """
         leaving = {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()}
         self._check_work_is_wanted(executions, leaving, teardowns)
@@ -162,14 +171,14 @@ class NewerTip:
 
     @property
     def deletion_refusal(self) -> str:
-        """Why no whole unit may be torn down, retained or released, or ""."""
+        """The reason that no unit may be torn down, retained or released. Empty if that is allowed."""
         if self._tip_error is None:
             return ""
         # An invalid tip does not show whether it still wants the unit.
         return self._refusal_because_tip("is invalid")
 
     def destruction_refusal(self, unit: str) -> str:
-        """Return why the plan of a declared unit must not delete or replace resources, or ""."""
+        """Return why the plan of a declared unit must not delete or replace resources. Empty if it may."""
         if self._tip_error is not None:
             return self.deletion_refusal
         # The tip may keep a resource that this commit would delete or replace, and its data would be lost.
@@ -179,6 +188,8 @@ class NewerTip:
 
     def _refusal_because_tip(self, reason: str) -> str:
         return f"it waits for the run of the newer commit {self.commit}, which {reason}"
+
+    # The three checks
 
     def _check_work_is_wanted(
         self, executions: list[str], leaving: Mapping[str, Kind], teardowns: list[DesiredUnit]
@@ -199,7 +210,7 @@ class NewerTip:
         self._stop_if_undone(work, declared, self.commit)
 
     def _check_for_reverts(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
-        """Stop the job if a later commit reverts its work. Declarations are read even in an invalid project."""
+        """Stop the job if a later commit reverts its work, even if that commit is otherwise invalid."""
         history = BranchHistory(self._invocation.workspace, self._source, self.commit, self._input_files(changed))
         undeployed_of = cache(partial(self._undeployed_commits, history))
         for index, commit in enumerate(history.later):
@@ -216,7 +227,7 @@ class NewerTip:
             self._stop_if_undone(PendingWork(comparisons, leaving, self._ledger.renames), declared, commit)
 
     def _check_approvals(self, executions: list[str]) -> None:
-        """Stop the job if the tip has a stricter `approval` for a unit. It counts even in an invalid project."""
+        """Stop the job if the tip has a stricter `approval` for a unit, even if the tip is otherwise invalid."""
         changes = []
         for name in executions:
             newer = self._units_at(self.commit).get(name)
@@ -252,11 +263,14 @@ class NewerTip:
         renamed_since_source = former_names - _former_names(self._own.prepared)
         return TipUnits(kinds, renamed_since_source)
 
-    def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
-        """Compare a unit's receipt with the source commit and a later one. `later` is None if it cannot be prepared.
+    # Comparing one unit with a later commit
 
-        "Unchanged" means that a commit has the receipt's own inputs, and `unchanged_at_tip` refers to the later commit.
-        The result counts as a revert if only that commit is unchanged, or if `reverted` lists a file or field.
+    def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
+        """Compare a unit's receipt with the source commit and with a later commit.
+
+        `later` is None if that commit is invalid. It need not be the tip, despite the field `unchanged_at_tip`. The
+        result counts as a revert if the later commit matches the receipt and the source commit does not, or if
+        `reverted` lists a file or field.
         """
         return Execution(
             self._own.prepared.kinds[name],
@@ -266,7 +280,7 @@ class NewerTip:
         )
 
     def _restored_to_deployed(self, name: str, later: OwnInputs | None) -> tuple[str, ...]:
-        """Return the files and fields that the run would change, and that a later commit has as they are deployed."""
+        """Return the files and fields that the run would change, and that a later commit has changed back."""
         if later is None or later.prepared.kinds.get(name) != self._own.prepared.kinds[name]:
             return ()
         deployed = self._own.deployed_version(name, self._ledger)
@@ -306,15 +320,15 @@ class NewerTip:
 
         # The unit differs at `commit`. Look for a revert in four ways.
         undeployed = undeployed_of(name)
-        # 1. The digest is that of an earlier commit. A fingerprint does not list its files, so only this can show it.
+        # 1. The digest equals that of an earlier commit. This covers fingerprints, whose input files are unknown.
         if has_other_digest and any(self._fingerprinted_digest(each, name) == digest for each in undeployed):
             return _complete_revert(self._own.prepared.kinds[name])
         earlier_versions = self._earlier_versions(name, undeployed)
-        # 2. A file or field is as deployed. The receipt also covers a version from another branch, such as a hotfix.
+        # 2. A file or field is back at its deployed version, which may be from another branch, such as a hotfix.
         comparison = self._compare_with_receipt(name, self._valid_inputs_at(commit))
         if comparison.reverted:
             return comparison
-        # 3. A file or field is as in an undeployed commit.
+        # 3. A file or field is back at its version in an undeployed commit.
         reverted = reverted_changes(earlier_versions, source, later)
         if not reverted:
             # 4. Single lines are restored, while other edits to the same file or field remain.
@@ -335,7 +349,7 @@ class NewerTip:
         file = self._own.prepared.units[name].rendered.location.file
         if file not in self._invocation.workspace.listing(commit):
             return True
-        # An invalid commit may only have broken the unit's file.
+        # The file still exists. In an invalid commit, an error in it may hide the unit, which is no revert.
         return self._valid_inputs_at(commit) is not None
 
     def _undeployed_commits(self, history: BranchHistory, name: str) -> list[str]:
@@ -370,8 +384,9 @@ class NewerTip:
     def _reverted_lines(self, name: str, undeployed: list[str], between: list[str], commit: str) -> tuple[str, ...]:
         """Return the files and fields in which a commit undoes the lines of an undeployed commit.
 
-        An edit is a pair of versions. If A is deployed, B and the source commit C are not, and `commit` E follows D,
-        this compares the edit (D, E) with (A, B) and (B, C). Commits that do not show the unit's inputs are skipped.
+        Suppose that the branch has the commits A to E. A is deployed, C is the source commit, and `commit` is E. This
+        checks whether the edit from D to E undoes the edit from A to B, or the one from B to C. Commits that do not
+        show the unit's inputs are skipped.
         """
         shows_inputs = partial(self._shows_inputs, name)
         version = partial(self._possible_inputs, name)
@@ -418,7 +433,7 @@ class NewerTip:
         return self._own.objects.read(oid)
 
     def _uncached_differs_at_tip(self, address: UnitAddress) -> bool:
-        """Return whether the two commits differ in the own inputs of a unit or of a producer that it reads.
+        """Return whether the tip changes the own inputs of a unit, or of a producer that the unit reads.
 
         A unit that cannot be compared counts as different, because only equal inputs make a deletion safe.
         """
@@ -434,9 +449,10 @@ class NewerTip:
         if name not in source.prepared.units or name not in tip.prepared.units:
             return True
         unit = source.prepared.units[name]
+        # A fingerprint needs its producers' values. Use those of the unit's last execution for both commits.
         values = None
         if source.has_fingerprint(unit):
-            # The ledger has only this environment's units. One with the same name would supply the wrong values.
+            # The ledger has only this environment's state, where a unit of the same name would have the wrong values.
             recorded = self._ledger.desired_of(name) if environment == self._environment else None
             values = recorded_values(unit, recorded)
         source_digest = source.digest(unit, values)
@@ -445,17 +461,20 @@ class NewerTip:
         producers = {reference.producer for reference in unit.references}
         return any(self._differs_at_tip(UnitAddress(each.unit, each.environment or environment)) for each in producers)
 
+    # Reading units and commits
+
     def _has_fingerprint(self, name: str) -> bool:
         return self._own.has_fingerprint(self._own.prepared.units[name])
 
     def _is_new(self, name: str) -> bool:
+        """Return whether a unit has never been deployed, in which case its deployed version is empty."""
         return self._own.deployed_version(name, self._ledger) == UnitVersion()
 
     def _matches_receipt(self, inputs: OwnInputs | None, name: str) -> bool:
         return inputs is not None and inputs.is_deployed(name, self._ledger)
 
     def _uncached_fingerprinted_digest(self, commit: str, name: str) -> str | None:
-        """Return the digest of a unit that has a fingerprint, whose spec and files do not show every change."""
+        """Return a unit's digest at a commit, or None if it has no fingerprint or cannot be evaluated there."""
         if not self._has_fingerprint(name):
             return None
         inputs = self._valid_inputs_at(commit)

@@ -1,13 +1,16 @@
 """Evaluate a unit's own inputs: everything in its execution key except the values that its producers supply.
 
 Suppose that `app` reads an output of `db`. The execution key of `app` is unknown until `db` has run, but its own inputs
-already show whether someone has edited it. Create an evaluator with `own_inputs`. Its `digest` compares a unit across
-commits, `review` compares it with a reviewed plan, and `is_deployed` with its receipt.
+already show whether someone has edited it. `own_inputs` creates an evaluator, `OwnInputs`, with three main methods:
+
+* `digest` hashes a unit's own inputs, so that two commits can be compared.
+* `review` compares them with a reviewed plan.
+* `is_deployed` compares them with the unit's receipt, which it finds in the *ledger*, the run's copy of nyl's state.
 
 Most units' own inputs are just their spec and files. Some also have a *fingerprint*, a hash of further inputs that may
 depend on the producers' values. It comes from the output of the command in `spec.fingerprint`, or from a driver that
-*completes* the spec, for example by rendering a chart. An evaluator computes either only if it has *slots*: reusable
-checkouts in which commands can run.
+*completes* the spec, for example by rendering a chart. Computing either needs *slots*: reusable checkouts in which
+commands can run.
 """
 
 from collections.abc import Mapping
@@ -48,15 +51,16 @@ _NO_RECORDED_KEY = ""
 
 
 class OwnInputs(Struct, frozen=True):
-    """Evaluates an environment's units with given reference values instead of their producers' receipts."""
+    """Evaluates an environment's units at one commit. It reads no receipts of producers; callers pass in the values."""
 
     prepared: PreparedEnvironment
     objects: ObjectReader
     inputs: KeyInputs
-    """Returns a unit's input record: its files, variable names and fingerprint. None if the command is skipped."""
+    """Returns a unit's files, variable names and fingerprint. None if a fingerprint command has no slot to run in."""
     complete: CompletionOf
     """Returns a spec as its driver completes it. None if there are no slots and the result is not cached."""
     promotions: Promotions = Promotions()
+    """The values that were promoted to this environment. They count as own inputs."""
 
     def evaluate(self, unit: CheckedUnit, values: Mapping[str, Any]) -> tuple[Mapping[str, Any], InputRecord]:
         """Return a unit's completed spec and its input record. Raises NylError.
@@ -81,7 +85,7 @@ class OwnInputs(Struct, frozen=True):
         return self.prepared.has_fingerprint(unit.name)
 
     def fingerprint_values(self, unit: CheckedUnit, references: Mapping[str, Any]) -> Mapping[str, Any] | None:
-        """Return the values with which to evaluate a unit at another commit, or None if it has no fingerprint."""
+        """Return the `values` for `digest`: the producers' and the promoted ones, or None without a fingerprint."""
         if not self.has_fingerprint(unit):
             return None
         return {**references, **self.promotions.values(unit)}
@@ -89,8 +93,9 @@ class OwnInputs(Struct, frozen=True):
     def digest(self, unit: CheckedUnit, values: Mapping[str, Any] | None) -> str | None:
         """Hash a unit's own inputs, or return None if it cannot be evaluated with `values`.
 
-        A fingerprint also depends on the references' values, so a plan and its run both pass those that the plan
-        assumed. If `values` is None, no fingerprint is computed, and the ID of the commit's tree stands in for it.
+        A fingerprint also depends on the references' values, so two digests are comparable only with the same `values`.
+        For example, a plan and its run both pass the values that the plan assumed. If `values` is None, no fingerprint
+        is computed, and the ID of the commit's tree stands in for it.
         """
         if values is None:
             inputs = self._unevaluated_inputs(unit)
@@ -126,7 +131,7 @@ class OwnInputs(Struct, frozen=True):
             return False
         if observed is None or observed.receipt is None:
             return False
-        # After a failed execution, the recorded document is no longer the one that the receipt belongs to.
+        # After a failed execution, `recorded` describes the failed attempt. The receipt belongs to the last success.
         executed = last_success(recorded, observed) or recorded
         recorded_keys = dependency_keys(executed.resolved_spec)
         values = recorded_values(unit, executed)
@@ -149,7 +154,7 @@ class OwnInputs(Struct, frozen=True):
             return UnitVersion()
         driver = self.prepared.units[name].driver
         succeeded = last_success(recorded, observed)
-        # The receipt's desired document was not kept, or its spec is one that this driver cannot read.
+        # The version is unknown if the state has not kept that success's spec, or if the spec is for another driver.
         if succeeded is None or succeeded.unit.kind != driver.kind:
             return None
         return unit_version(driver, succeeded.spec, succeeded.inputs)
@@ -169,7 +174,7 @@ class OwnInputs(Struct, frozen=True):
             reports_digest=unit.reports_digest,
             spec_digest=canonical.digest(self.promotions.spec(unit)),
             references=references,
-            # A script's plan may differ each time, so its planned key is enough, unless its approval binds the plan.
+            # A script's plan may differ each time. An equal execution key is enough, except with `bind: plan`.
             accepts_key=unit.is_script and not binds_plan(unit),
         )
 
@@ -213,7 +218,7 @@ def recorded_values(unit: CheckedUnit, recorded: DesiredUnit | None) -> dict[str
     values = {}
     for pointer in pointers:
         try:
-            # The value of another output would make an edited reference look unchanged.
+            # If the reference now names another output, the recorded value would hide that edit.
             if get(recorded.spec, pointer) != get(unit.rendered.spec, pointer):
                 return None
             values[pointer] = get(recorded.resolved_spec, pointer)

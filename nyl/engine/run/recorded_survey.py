@@ -42,7 +42,7 @@ def survey_recorded(
     documents = _latest_documents(snapshot, invocation.workspace.clock.now())
     recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.own.complete)
     inputs = _AssumedInputs(prepared.contents, prepared.inputs, fingerprints=None, recorded=recorded)
-    # `own` evaluates the units' inputs. Give it the two stand-ins.
+    # The survey evaluates the units' inputs with `start.own`. Replace two of its functions with the stand-ins.
     own = replace(start.own, inputs=inputs, complete=recorded.complete)
     survey = finish_survey(invocation, replace(start, own=own), preceding=None, only=None)
     return survey, frozenset(recorded.assumed)
@@ -66,14 +66,16 @@ class _RecordedUnits(Struct):
         document = self.assume_unchanged(unit, resolved_spec)
         if document is None:
             return None
-        # `dependsOn` was not compared, so take the declared one. `readiness` lists what a teardown would still require.
+        # `assume_unchanged` ignores `dependsOn`, so that field must come from the present spec.
         completed = {**document.resolved_spec, "dependsOn": resolved_spec.get("dependsOn", [])}
+        # A completion also has `readiness`, the obstacles to a teardown that the driver reported.
         return Completion(completed, document.inputs.fingerprint, document.readiness)
 
     def assume_unchanged(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> DesiredUnit | None:
         """If a unit's known inputs equal those of its latest document, add it to `assumed` and return the document.
 
-        `unit.rendered.spec` and `document.spec` contain references, which a resolved spec replaces with their values.
+        This compares the declared spec and files, the values of the references (from `resolved_spec`), and the files
+        that the driver would render.
         """
         document = self._document_of(unit)
         if document is None or document.unit.kind != unit.rendered.kind:
@@ -95,7 +97,10 @@ class _RecordedUnits(Struct):
         return None
 
     def _renders_same_files(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
-        """Compare the files that a KubernetesPublication renders. It has no `files`, so its driver lists them."""
+        """Return whether a unit renders the same files as at its recorded commit. True if it renders none.
+
+        A KubernetesPublication does not declare its files. Its driver lists them in `source_paths` instead.
+        """
         recorded_commit = document.source_commit
         source_commit = self.prepared.source.commit
         if recorded_commit == source_commit or not hasattr(unit.driver, "source_paths"):
@@ -120,8 +125,8 @@ class _RecordedUnits(Struct):
 class _AssumedInputs(KeyInputs, frozen=True, kw_only=True):
     """Returns a unit's input record, with the recorded fingerprint in place of its command's result.
 
-    The base class returns None for a unit with such a command. This one does so only if the unit has no unchanged
-    document, and the unit then gets no execution key.
+    The base class returns None for every unit with a fingerprint command. This class returns None only if no recorded
+    fingerprint may be assumed, and the unit then gets no execution key.
     """
 
     recorded: _RecordedUnits

@@ -75,7 +75,8 @@ class _Finished(Struct, frozen=True):
 class Run(ABC):
     """Holds the lease, runs units and records their results. A subclass decides which units run.
 
-    It does so in `_resolve`, and then yields *agendas*: sources of work from which the scheduler takes the ready units.
+    A subclass makes its decisions in `_resolve`. Its `_executions` and `_teardowns` then yield *agendas*: sources of
+    work from which the scheduler takes the ready units. `recorded` loads the drivers and files of recorded units.
     """
 
     def __init__(
@@ -102,11 +103,10 @@ class Run(ABC):
         """The error that prevented the transition commit, or None."""
 
     def report(self) -> EnvironmentReport:
-        """Run the units, record their results and return the section.
+        """Perform the whole run, and return its section. Raises NylError if it fails before its first unit starts.
 
-        Steps 3 to 5 lead to a conclusion, which step 6 writes. If another writer has changed the state meanwhile,
-        `decide_and_write` repeats steps 3 to 6, keeping the results so far. After too many conflicts, the run gives up
-        and ends early. Raises NylError if the run fails before its first unit starts.
+        If another writer changes the state before the results are written, the run keeps its results, reads the state
+        again, and does any work that remains. After too many such conflicts, it gives up and ends early.
         """
         # 1. Take the environment's lease.
         with (
@@ -134,6 +134,7 @@ class Run(ABC):
                 return self._conclude()
 
             # 6. Write one transition commit per state ref, then release the lease.
+            # `decide_and_write` passes the conclusion of `run_units` to `write`, and repeats both after a conflict.
             write = partial(self._commit, session, facts, executor)
             give_up = partial(self._finish_without_transition, session)
             finished = decide_and_write(session, decide=run_units, write=write, give_up=give_up)
@@ -176,7 +177,7 @@ class Run(ABC):
 
     @abstractmethod
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
-        """Import dead runs, decide on each unit and bind approvals. Called once, before the other steps."""
+        """Import dead runs, decide on each unit and apply --approve. Called once, before the other steps."""
 
     @abstractmethod
     def _rebase(self, snapshot: StateSnapshot) -> None:
@@ -192,7 +193,7 @@ class Run(ABC):
 
     @abstractmethod
     def _teardowns(self) -> Iterable[Agenda]:
-        """Yield the teardown agenda, then decide on the units that remain."""
+        """Yield the agenda that tears units down. Afterwards, find a status for each teardown that did not start."""
 
     @abstractmethod
     def _conclude(self) -> RunConclusion:
@@ -203,7 +204,8 @@ class Run(ABC):
     ) -> None:
         """With --fail-fast, record the unit whose missing approval kept others from starting.
 
-        Subclasses call this when they conclude.
+        This stops nothing; subclasses call it afterwards, for the report. They pass the executions that are `awaiting`
+        approval or `ready`, and `lifecycle` adds the teardowns.
         """
         if not self._fail_fast:
             return
@@ -265,7 +267,7 @@ class Run(ABC):
 
 
 class EarlyEnd(Struct, frozen=True):
-    """A run that stopped without a transition. `error` is an error from releasing its lease."""
+    """A run that stopped without a transition commit, and the diagnostics that explain it."""
 
     environment: str
     run_ref: str
@@ -273,6 +275,7 @@ class EarlyEnd(Struct, frozen=True):
     unrecorded: frozenset[str] = frozenset()
     """The units whose results could not be pushed."""
     error: NylError | None = None
+    """A further error from releasing the lease. The error that stopped the run is `cause`."""
     saved: SavedCopy | None = None
     """The local copy of a run that could not push."""
     continuation: CommandLine | None = None
@@ -398,8 +401,8 @@ def _release_lease(
     `consumes` lists dead runs' refs to delete even if the run wrote nothing. `kinds` are the declared units' kinds.
     """
     attempt = session.release(consumes)
-    # Releasing the lease deletes this run's refs, so a hold would be lost with them. The release therefore does not
-    # happen (`ended` is false) if a new hold has arrived.
+    # Releasing the lease deletes this run's refs, and a new hold would be lost with them. If such a hold has arrived,
+    # the attempt keeps the lease and returns the hold. Record it, and try again.
     while not attempt.ended:
         described = replace(run, evaluated_at=clock.now())
         transition = _late_holds_transition(session.snapshot, attempt.late_holds, described, kinds)

@@ -78,10 +78,11 @@ class Survey(Struct, frozen=True):
     """The status of the units outside the ownership set, such as a teardown that waits."""
     warnings: tuple[Diagnostic, ...] = ()
     rotations: "Rotations | None" = None
+    """Finds the secrets that have changed in the SOPS file since a unit ran. None for other secret providers."""
     pausing: PauseChange = PauseChange()
     """How the planned run would change the environment's pause. Set only for a plan."""
     resolver: Resolver | None = None
-    """The source of `resolutions`, which also decides on a plan's waiting units."""
+    """The resolver that produced `resolutions`. A plan also uses it to decide on units that wait for a producer."""
 
     @property
     def is_rollback(self) -> bool:
@@ -150,6 +151,7 @@ class SurveyStart(Struct, frozen=True):
     """Evaluates the units' inputs, including their fingerprints."""
     slots: SlotPool | None
     planning: bool
+    """Whether the survey predicts a reconcile, as for `nyl plan`."""
     warnings: tuple[Diagnostic, ...]
 
 
@@ -178,9 +180,9 @@ def resolve_environment(
 ) -> Resolver:
     """Resolve every declared unit, and prepare `lifecycle` to decide on the leaving ones. This changes `lifecycle`.
 
-    `preceding` has the outcomes of the environments that the command ran or planned earlier, whose failures block
-    consumers. `own` evaluates the units' inputs, and is created from `slots` if omitted. Without slots, fingerprint
-    commands are skipped, and rendered manifests come only from the cache.
+    `preceding` has the outcomes of the environments that the command ran or planned earlier. A failure there blocks the
+    consumers here. `own` evaluates the units' inputs, and is created from `slots` if omitted. Without slots,
+    fingerprint commands are skipped, and rendered manifests come only from the cache.
     """
     workspace = invocation.workspace
     states = invocation.states
@@ -190,10 +192,11 @@ def resolve_environment(
     rename_history = RenameHistory(workspace, prepared.name, prepared.source)
     store = states.store(prepared.environment)
     ledger = load_ledger(store, snapshot, units, workspace.clock.now(), rename_history)
-    # A hotfix or a rollback may not contain a unit's deployed commit. `forks` finds out what it asks for in that case.
+    # A rollback is older than the deployed commit, and a hotfix (a commit deployed with --source) may have diverged
+    # from it. `forks` compares the source commit with the recorded ones to detect both cases.
     forks = Forks(workspace, prepared, store, ledger)
     foreign_producers = ForeignProducers(states, workspace.worktree.declared, preceding or {}, prepared.source)
-    # Such a commit may also declare units that were since released or moved, and that must not run as new ones.
+    # A rollback or hotfix may still declare units that have since been released or moved. They must not run as new.
     former_units = recall_former_units(prepared, ledger, store, forks, foreign_producers, rules.reapplied)
 
     # 2. Check the leaving units, and mark them for deletion in the ledger.
@@ -227,7 +230,7 @@ def resolve_environment(
     )
 
     # 4. Let the lifecycle find out what stops a teardown: a remaining unit that needs it, or a Terragrunt exclusion.
-    # Only a real run has a function that tears units down.
+    # `lifecycle.run` is the function that tears a unit down. A survey has none.
     needs = partial(_declared_needs, prepared, resolver, is_dry_run=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
     lifecycle.obey_exclusions(workspace, prepared.environment, partial(_excluding_commits, workspace, prepared, ledger))
@@ -394,7 +397,7 @@ def _limit_plan(
 
 def _excluding_commits(workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger) -> list[str]:
     """Return the commits whose Terragrunt exclusions stop a teardown."""
-    # A rollback's commit predates the unit, so only the checkout shows that it has been excluded.
+    # A rollback removes the units that are newer than its commit. Only the checkout can show that they are excluded.
     if ledger.rolled_back and workspace.head is not None:
         return [prepared.source.commit, workspace.head]
     return [prepared.source.commit]
@@ -415,10 +418,14 @@ def _exclusions(prepared: PreparedEnvironment) -> dict[str, str]:
 
 
 def _declared_needs(prepared: PreparedEnvironment, resolver: Resolver, *, is_dry_run: bool) -> Needs:
-    """Return the producers of the units that are deployed as declared. A dry run assumes that executions succeed."""
+    """Return the declared producers of each unit that is deployed as declared, to replace its recorded producers.
+
+    For example, once `app` has run without its reference to `cache`, it no longer stops the teardown of `cache`. A dry
+    run assumes that the pending executions succeed.
+    """
     needs = {}
     for name, resolution in resolver.resolutions.items():
-        # This run does not deploy the declaration, so the unit may still use its recorded producers.
+        # The run will not deploy this unit, so the unit may still use its recorded producers.
         if resolution.is_skipped or resolution.status in _WAITS_FOR_OPERATOR:
             continue
         has_current_receipt = resolution.decision.readable

@@ -1,4 +1,9 @@
-"""Describe the blocked units that only wait for their producers, for plan and status."""
+"""Describe the blocked units that only wait for their producers, for `nyl plan` and `nyl status`.
+
+Suppose that `db` has changed, and `app` reads its output. `only_waits` is true for `app`, which needs nothing but a run
+of `db`. `with_wait` adds that to the report's row for `app`. Both read a `Survey`, which has every unit's status and,
+in its `ledger`, nyl's state.
+"""
 
 from collections.abc import Collection
 
@@ -15,7 +20,10 @@ from nyl.project.units import UnitAddress
 
 
 def with_wait(survey: Survey, row: UnitReport, expected: Collection[UnitAddress] = ()) -> UnitReport:
-    """Add the producers that a unit waits for or that are `expected` to run, and the changes of its own inputs."""
+    """Add to a unit's row the producers that it waits for, and the changes to its own spec and files.
+
+    A plan passes the producers that it `expected` to run. They are listed even if they do not block the unit.
+    """
     unit = survey.prepared.units[row.unit]
     observed = survey.ledger.observed_of(row.unit)
     receipt = observed.receipt if observed else None
@@ -52,8 +60,12 @@ def _wait_of(
 
 
 def _repeats_test(survey: Survey, unit: CheckedUnit) -> bool:
-    """A unit waits only if a direct or indirect dependency runs, and that outdates the result of its test."""
+    """Return whether a waiting unit will run again to repeat its test, even if its inputs stay the same.
+
+    The unit waits because a direct or indirect dependency will run, which outdates the test's result.
+    """
     spec = unit.rendered.spec
+    # There is no test to repeat unless the unit's driver has reported an attestation.
     if not has_own_result(spec, survey.ledger.attestations.of(unit.name)):
         return False
     method = retest_method(spec, is_unattended=not needs_approval_to_rerun(unit), can_recheck=unit.can_recheck)
