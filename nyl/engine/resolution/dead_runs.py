@@ -87,11 +87,11 @@ def load_ledger(
     # The runs still have the names from before these renames.
     renaming = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
-    newer: dict[str, frozenset[str]] = {}
+    superseded_units: dict[str, frozenset[str]] = {}
     for run, ref in runs.items():
-        newer[run] = frozenset(map(renaming.name, _units_with_newer_result(store, snapshot, ref)))
+        superseded_units[run] = frozenset(map(renaming.name, _units_with_newer_result(store, snapshot, ref)))
     renamed_runs = {run: renaming.run(ref) for run, ref in runs.items()}
-    ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, newer, now)
+    ledger.takeover = take_over(ledger.snapshot, renamed_runs, breaks, superseded_units, now)
     settle_without_keys(ledger, units)
     return ledger
 
@@ -104,6 +104,49 @@ def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) ->
         store.check_own(snapshot, ref)
     oldest_first = {run: _without_results_of_removed_preview(dead[run], snapshot) for run in sort_runs(dead)}
     return with_stored_names(oldest_first, snapshot)
+
+
+def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
+    """If a run belongs to a removed preview of the same name, keep only its start records.
+
+    Its units then count as uncertain in the new preview: the removal may have deleted their resources, or the run may
+    have created them afterwards. Teardowns, and units that the new preview already records, are left out entirely.
+    """
+    if not predates(ref.record, snapshot.record):
+        return ref
+    start_records = {
+        name: document
+        for name, document in ref.desired.items()
+        if name not in snapshot.desired and not document.deletion
+    }
+    executing = {name: document.execution_key for name, document in start_records.items()}
+    record = replace(ref.record, executing=executing, read_observed=None, approvals={})
+    return RunRef(ref.commit, record, start_records)
+
+
+def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
+    """Return the dead run's units for which the state has a more recent result."""
+    units = ref.checkpoints.keys() | ref.record.executing.keys()
+    # Without the commit that the run read, any recorded result may be the newer one.
+    if ref.record.read_observed is None:
+        return frozenset(units & snapshot.observed.keys())
+    return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
+
+
+def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
+    """Import the results of dead runs that will not be compared with a current execution key."""
+    takeover = ledger.takeover
+    # These results count whatever the key is, such as those of teardowns and interrupted executions.
+    for name in takeover.settled_at_once:
+        ledger.settle(name, key=None)
+    # Of the rest, a unit has no key to compare if it is not among `units`, or has changed its kind.
+    for name in takeover.pending:
+        unit = units.get(name)
+        started_kind = takeover.kind_left(name)
+        declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
+        has_changed_kind = started_kind is not None and started_kind != declared_kind
+        if unit is None or has_changed_kind:
+            ledger.settle(name, key=None)
 
 
 def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
@@ -139,8 +182,8 @@ def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRec
 
 def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     record = ref.record
-    # No result has been recorded since the run read the state.
-    if record.read_observed == snapshot.observed_commit:
+    has_read_latest_state = record.read_observed == snapshot.observed_commit
+    if has_read_latest_state:
         return True
     # A rollback with --local and --source may have read an old state, if its clone was outdated. Its commit is still
     # deployed until later runs have deployed all of its units again.
@@ -168,22 +211,6 @@ def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"
     return store.read()
 
 
-def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
-    """Import the results of dead runs that will not be compared with a current execution key."""
-    takeover = ledger.takeover
-    # These results count whatever the key is, such as those of teardowns and interrupted executions.
-    for name in takeover.settled_at_once:
-        ledger.settle(name, key=None)
-    # Of the rest, a unit has no key to compare if it is not among `units`, or has changed its kind.
-    for name in takeover.pending:
-        unit = units.get(name)
-        started_kind = takeover.kind_left(name)
-        declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
-        has_changed_kind = started_kind is not None and started_kind != declared_kind
-        if unit is None or has_changed_kind:
-            ledger.settle(name, key=None)
-
-
 def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identity) -> None:
     """Push the clone's saved runs and delete their copies. Those of other states are skipped."""
     for saved in copies.load():
@@ -203,29 +230,6 @@ def restore_run(store: StateStore, saved: "SavedRun", identity: Identity) -> Non
     if error is not None:
         raise error
     _push_saved_run(store, saved, snapshot, identity)
-
-
-def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
-    """If a run belongs to a removed preview of the same name, keep only its start records.
-
-    Its units then count as uncertain in the new preview: the removal may have deleted their resources, or the run may
-    have created them afterwards. Teardowns, and units that the new preview already records, are left out entirely.
-    """
-    if not predates(ref.record, snapshot.record):
-        return ref
-    started = {name: each for name, each in ref.desired.items() if name not in snapshot.desired and not each.deletion}
-    executing = {name: document.execution_key for name, document in started.items()}
-    record = replace(ref.record, executing=executing, read_observed=None, approvals={})
-    return RunRef(ref.commit, record, started)
-
-
-def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
-    """Return the dead run's units for which the state has a more recent result."""
-    units = ref.checkpoints.keys() | ref.record.executing.keys()
-    # Without the commit that the run read, any recorded result may be the newer one.
-    if ref.record.read_observed is None:
-        return frozenset(units & snapshot.observed.keys())
-    return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
 
 
 def _wrong_state_error(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot) -> NylError | None:
@@ -255,34 +259,40 @@ def _is_of_other_state(store: StateStore, saved: "SavedRun", snapshot: StateSnap
 
 def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
     """Push whatever the remote lacks, and return whether the run has ended."""
-    access = store.access
-    run = saved.run.record.run
-    refusals = 0
     store.check_project(snapshot)
+    latest = _push_with_retries(store, saved.run, snapshot, identity)
+    record = saved.run.record
+    live_runs = latest.runs.keys() - dead_runs(latest.lease, latest.runs, store.access.clock.now())
+    return record.state is RunState.FINISHED or record.run not in live_runs
+
+
+def _push_with_retries(store: StateStore, saved: RunRef, snapshot: StateSnapshot, identity: Identity) -> StateSnapshot:
+    """Push the saved results that the remote lacks, and return the state as it was last read."""
+    access = store.access
+    run = saved.record.run
+    refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
-        before = snapshot
-        updates = _prepare_push(store, saved.run, snapshot, Committer(identity, access.clock.now()))
+        updates = _prepare_push(store, saved, snapshot, Committer(identity, access.clock.now()))
         if not updates:
             access.on_wait(f"the saved run {run} has no results that are missing from the state")
-            break
+            return snapshot
         access.on_wait(f"pushing the saved run {run}")
         result = access.push(updates, "saved run")
         if result.accepted:
-            break
+            return snapshot
+
+        before_push = snapshot
         snapshot = store.read()
-        pushed = snapshot.runs.get(run)
+        remote_run = snapshot.runs.get(run)
         # The push may have arrived although it was reported as failed.
         run_update = updates[0]
-        if pushed is not None and pushed.commit == run_update.new:
-            break
+        if remote_run is not None and remote_run.commit == run_update.new:
+            return snapshot
         # If a ref moved, the push only lost a race. Otherwise the remote refused it.
-        moved = (snapshot.lease_commit, pushed) != (before.lease_commit, before.runs.get(run))
-        refusals = 0 if moved else refusals + 1
+        has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_run != before_push.runs.get(run)
+        refusals = 0 if has_ref_moved else refusals + 1
         access.check_refusals(refusals, result)
-    else:
-        raise contended(access.refs, _TRIES)
-    alive = snapshot.runs.keys() - dead_runs(snapshot.lease, snapshot.runs, access.clock.now())
-    return saved.run.record.state is RunState.FINISHED or run not in alive
+    raise contended(access.refs, _TRIES)
 
 
 def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
@@ -291,24 +301,24 @@ def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, com
     The first update is the run ref's. A second one releases the lease, if the run finished without releasing it.
     """
     run = saved.record.run
-    lease = snapshot.lease
-    stored = snapshot.runs.get(run)
+    remote_run = snapshot.runs.get(run)
     # An import deletes the run ref, or marks it as recorded until it is deleted.
-    if stored is None or run in recorded_runs(lease, {run: stored.commit}):
-        restored = _late_results(store, saved, snapshot)
+    if remote_run is None or run in recorded_runs(snapshot.lease, {run: remote_run.commit}):
+        contents = _late_results(store, saved, snapshot)
     else:
-        restored = _merged_with_stored(saved, stored)
-    if restored is None:
+        contents = _merged_with_remote(saved, remote_run)
+    if contents is None:
         return []
 
-    parent = stored.commit if stored else None
-    files = RunLayout().files(Batch(checkpoints=restored.checkpoints, starting=restored.desired))
+    parent = remote_run.commit if remote_run else None
+    files = RunLayout().files(Batch(checkpoints=contents.checkpoints, starting=contents.desired))
     parents = (parent,) if parent else ()
     # With `from_nothing`, the commit contains only these files, and none of its parent's.
-    run_spec = replace(committer.run(restored.record, files, parents), from_nothing=True)
+    run_spec = replace(committer.run(contents.record, files, parents), from_nothing=True)
     run_ref = store.refs.run(run)
+    lease = snapshot.lease
     holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
-    releases_lease = holds_lease and restored.record.state is RunState.FINISHED
+    releases_lease = holds_lease and contents.record.state is RunState.FINISHED
     if not releases_lease:
         (run_commit,) = store.access.writer.write([run_spec])
         return [RefUpdate(run_ref, run_commit, parent)]
@@ -329,68 +339,71 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
     read_commit = saved.record.read_observed
     saved = with_stored_names({run: saved}, snapshot)[run]
     # Without the commit that the run read, any recorded result may have changed since.
-    changed: Collection[str] = snapshot.observed.keys()
+    changed_units: Collection[str] = snapshot.observed.keys()
     if read_commit:
-        changed = store.changed_since(snapshot, read_commit)
-    missing = {unit for unit in saved.checkpoints if _is_missing(unit, saved, snapshot, has_changed=unit in changed)}
+        changed_units = store.changed_since(snapshot, read_commit)
+    checkpoints = {
+        unit: checkpoint
+        for unit, checkpoint in saved.checkpoints.items()
+        if _is_result_needed(unit, saved, snapshot, has_changed=unit in changed_units)
+    }
     # The import of a late result for an uncertain unit keeps it as "evidence", which `nyl recover` can accept.
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
-    if missing <= evidence.keys():
+    if all(unit in evidence for unit in checkpoints):
         return None
     record = replace(saved.record, state=RunState.FINISHED, executing={})
-    start_records = {unit: document for unit, document in saved.desired.items() if unit in missing}
-    checkpoints = {unit: checkpoint for unit, checkpoint in saved.checkpoints.items() if unit in missing}
+    start_records = {unit: document for unit, document in saved.desired.items() if unit in checkpoints}
     return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)  # not committed yet
 
 
-def _is_missing(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
+def _is_result_needed(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
     """Return whether the state still waits for a saved result, after an import that lacked it.
 
     Such an import normally makes the unit uncertain. `has_changed` is whether its observed record differs from the one
     that the saved run read.
     """
-    result = saved.checkpoints[unit].observed
-    started = saved.desired.get(unit)
+    saved_result = saved.checkpoints[unit].observed
+    start_record = saved.desired.get(unit)
     desired = snapshot.desired.get(unit)
-    if started is None or desired is None:
+    if start_record is None or desired is None:
         return False
     # The unit was created again since, so the result describes a former incarnation.
-    if started.unit.uid != desired.unit.uid:
+    if start_record.unit.uid != desired.unit.uid:
         return False
     run = saved.record.run
     observed = snapshot.observed.get(unit)
     # The record is as before the run, so an operator has cleared the condition to allow a retry, which has not run
     # yet. Only a success with the inputs that are still desired matters then.
     if not has_changed:
-        return _has_receipt_of(result, run) and started.execution_key == desired.execution_key
+        return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
     if observed is None or observed.condition is None:
         return False
     condition = observed.condition
     # A result that is already certain must not be overwritten.
     if condition.state is not ConditionState.UNCERTAIN:
         return False
-    is_recorded = condition == result.condition or _has_receipt_of(observed, run)
-    is_same_execution = condition.run == run or condition.execution_key == started.execution_key
-    return is_same_execution and not is_recorded
+    is_already_recorded = condition == saved_result.condition or _has_receipt_of(observed, run)
+    is_same_execution = condition.run == run or condition.execution_key == start_record.execution_key
+    return is_same_execution and not is_already_recorded
 
 
 def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
     return observed.receipt is not None and observed.receipt.run == run
 
 
-def _merged_with_stored(saved: RunRef, stored: RunRef) -> RunRef | None:
+def _merged_with_remote(saved: RunRef, remote: RunRef) -> RunRef | None:
     """Combine a saved run with its run ref, which is not imported yet. Return None if the saved run adds nothing."""
     # A finished run's copy is complete, except for lease breaks that were noted on the ref for its importer.
     if saved.record.state is RunState.FINISHED:
-        return replace(saved, record=replace(saved.record, breaks=stored.record.breaks))
+        return replace(saved, record=replace(saved.record, breaks=remote.record.breaks))
     # The run may have continued after it saved this copy. A unit that ran again has a checkpoint from its first turn.
     missing = {
         unit: checkpoint
         for unit, checkpoint in saved.checkpoints.items()
-        if unit in stored.record.executing and unit not in stored.checkpoints
+        if unit in remote.record.executing and unit not in remote.checkpoints
     }
     if not missing:
         return None
-    executing = {unit: key for unit, key in stored.record.executing.items() if unit not in missing}
-    record = replace(stored.record, executing=executing)
-    return replace(stored, record=record, checkpoints={**stored.checkpoints, **missing})
+    executing = {unit: key for unit, key in remote.record.executing.items() if unit not in missing}
+    record = replace(remote.record, executing=executing)
+    return replace(remote, record=record, checkpoints={**remote.checkpoints, **missing})

@@ -64,7 +64,7 @@ class Forks:
         self._source_commit = source.commit
         # --worktree deploys a "worktree snapshot", a commit without parents. Its history is that of its "base", the
         # commit that was checked out. That is None in a repository without commits.
-        self._history_tip = source.snapshot.base if source.snapshot else source.commit
+        self._tip_for_history = source.snapshot.base if source.snapshot else source.commit
         self._versions = UnitVersions(workspace, prepared.name, environment_names(ledger.snapshot.record))
         self._fork = cache(self._find_fork)
 
@@ -77,7 +77,7 @@ class Forks:
         if fork.relation is Relation.UNKNOWN:
             return None
         if fork.relation is Relation.DIVERGED:
-            return not self._has_own_version(unit, recorded, fork.bases)
+            return not self._has_changed_or_caught_up(unit, recorded, fork.bases)
         return fork.relation is Relation.OLDER
 
     def is_diverged(self, recorded: str) -> bool:
@@ -117,43 +117,42 @@ class Forks:
 
     def _find_fork(self, recorded: str) -> _Fork:
         """Relate the source commit to a recorded one. If a fetch or another step fails, the relation is unknown."""
-        if self._history_tip is None or recorded == self._source_commit:
+        if self._tip_for_history is None or recorded == self._source_commit:
             return _Fork(Relation.CONTAINS)
         with suppress(NylError):
-            return self._compare_histories(self._history_tip, recorded)
+            return self._compare_histories(self._tip_for_history, recorded)
         return _Fork(Relation.UNKNOWN)
 
     def _compare_histories(self, source: str, recorded: str) -> _Fork:
         """Relate two commits, first with local history and then by fetching. A worktree snapshot counts as its base."""
-        access = self._store.access
-        recorded = access.base_commit(recorded)
-        repository = self._workspace.repository
-        if is_known_ancestor(repository, recorded, source):
+        recorded = self._store.access.base_commit(recorded)
+        if is_known_ancestor(self._workspace.repository, recorded, source):
             return _Fork(Relation.CONTAINS)
 
-        # `precedes` and `search_history` both test for an ancestor, and fetch the history that a shallow clone lacks.
         remote = SourceRemote(self._workspace).refs
-        is_source_older = precedes(repository, remote, source, recorded, refs=())
+        is_source_ancestor_of = partial(precedes, self._workspace.repository, remote, source, refs=())
+        is_source_older = is_source_ancestor_of(recorded)
         # A shallow clone may recognize a worktree snapshot only by fetching it with its files. This step comes after
         # `precedes`, which has shown whether the commit has parents, so that no ordinary commit is fetched that way.
-        snapshot_base = access.base_commit(recorded, fetch=True)
-        if snapshot_base != recorded:
-            recorded = snapshot_base
-            is_source_older = recorded != source and precedes(repository, remote, source, recorded, refs=())
+        compared = self._store.access.base_commit(recorded, fetch=True)
+        is_worktree_snapshot = compared != recorded
+        if is_worktree_snapshot:
+            is_source_older = compared != source and is_source_ancestor_of(compared)
         if is_source_older is None:
             return _Fork(Relation.UNKNOWN)
         if is_source_older:
             return _Fork(Relation.OLDER)
 
-        if search_history(remote, recorded, tips=[source]):
+        source_contains_it = search_history(remote, compared, tips=[source])
+        if source_contains_it:
             return _Fork(Relation.CONTAINS)
-        self._fetch_files(recorded)
-        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded, source))
+        self._fetch_files(compared)
+        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, compared, source))
 
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
 
-    def _has_own_version(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
+    def _has_changed_or_caught_up(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
         if not bases:
             return True
@@ -168,21 +167,21 @@ class Forks:
         # The recorded commit may be a worktree snapshot that only the state repository has.
         if self._workspace.objects.resolve(recorded) is None:
             return False
-        name = self._name_at(unit, recorded)
-        units = versions.with_producers(name, recorded)
+        recorded_name = self._name_at(unit, recorded)
+        unit_and_producers = versions.with_producers(recorded_name, recorded)
         # The recorded version cannot be read, so nothing shows that the source has it.
-        if not units:
+        if not unit_and_producers:
             return False
         commits = (base, recorded, self._source_commit)
         # Any file may be an input of such a unit, so the source must have all of the recorded side's changes.
-        if any(versions.has_undeclared_inputs(each, recorded) for each in units):
+        if any(versions.has_undeclared_inputs(each, recorded) for each in unit_and_producers):
             trees = [versions.whole_tree(commit) for commit in commits]
             return not missing_changes(*trees)
         own_versions = [self._version_at(unit, commit) for commit in commits]
         if missing_changes(*own_versions):
             return False
         # The changes of its producers count too, because a migration may be in an image that another unit builds.
-        for producer in units - {name}:
+        for producer in unit_and_producers - {recorded_name}:
             producer_versions = [versions.version(producer, commit) for commit in commits]
             if missing_changes(*producer_versions):
                 return False
@@ -205,7 +204,7 @@ class Forks:
     def _adds_or_removes(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
         """Return whether the source's side added, removed or disabled a unit, under any of its `names`."""
         history = DeclarationHistory(self._workspace, self._environment)
-        tip = self._history_tip or self._source_commit
+        tip = self._tip_for_history or self._source_commit
         return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)
 
 
@@ -242,7 +241,7 @@ def replaced_override(
 
     if is_merged(record.source_commit):
         return ()
-    units = []
+    affected_units = []
     for unit in record.ownership:
         desired = snapshot.desired.get(unit)
         if desired is None:
@@ -250,20 +249,20 @@ def replaced_override(
         description = _going_back(prepared, desired, record.ownership)
         # A unit that was last deployed from a merged commit has no change of the override to lose.
         if description and not is_merged(desired.source_commit):
-            units.append(description)
-    if not units:
+            affected_units.append(description)
+    if not affected_units:
         return ()
-    return (_override_warning(prepared, record.source_commit, units),)
+    return (_override_warning(prepared, record.source_commit, affected_units),)
 
 
 def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
     name = prepared.name
     hotfix = override[:12]
     path = prepared.environment.source.promotion_path
-    keep = "merge it"
+    how_to_merge = "merge it"
     if path:
-        keep = Sentence("merge it and run ", command("promote", path=path))
-    fix: str = Sentence("to keep that commit, ", keep, ", or run ", command("reconcile", name, source=hotfix))
+        how_to_merge = Sentence("merge it and run ", command("promote", path=path))
+    fix: str = Sentence("to keep that commit, ", how_to_merge, ", or run ", command("reconcile", name, source=hotfix))
     if prepared.source.override is not None:
         fix = "to keep its changes, choose a commit that contains them"
     return Diagnostic(
@@ -276,27 +275,30 @@ def _override_warning(prepared: PreparedEnvironment, override: str, units: list[
     )
 
 
-def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded: Collection[str]) -> str | None:
-    """Return a unit's entry in the warning, such as "db (leaves)", or None if the source at most renames it.
-
-    `recorded` has the names of the environment's recorded units.
-    """
+def _going_back(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
+    """Return a unit's entry in the warning, such as "db (leaves)", or None if the source at most renames it."""
     name = desired.unit.name
     if name in prepared.units:
         return None if declares_as_recorded(prepared, desired) else name
-    # The source lacks that name, so look for a new unit that shares a current or former name with it.
-    recorded_names = {name, *former_names(desired)}
-    for new_name, unit in prepared.units.items():
-        if new_name in recorded:
-            continue
-        if recorded_names.isdisjoint((new_name, *unit.rendered.former_names)):
-            continue
-        has_same_spec = {**desired.spec, "movedFrom": None} == {**unit.rendered.spec, "movedFrom": None}
-        has_same_files = desired.inputs.files == prepared.inputs[new_name].record.files
-        if has_same_spec and has_same_files:
-            return None
-        return f"{name} (renamed to {new_name})"
-    return f"{name} (leaves)"
+    new_name = _renamed_to(prepared, desired, recorded_units)
+    if new_name is None:
+        return f"{name} (leaves)"
+    new_spec = prepared.units[new_name].rendered.spec
+    has_same_spec = {**desired.spec, "movedFrom": None} == {**new_spec, "movedFrom": None}
+    has_same_files = desired.inputs.files == prepared.inputs[new_name].record.files
+    if has_same_spec and has_same_files:
+        return None
+    return f"{name} (renamed to {new_name})"
+
+
+def _renamed_to(prepared: PreparedEnvironment, desired: DesiredUnit, recorded_units: Collection[str]) -> str | None:
+    """Return the new unit in the source that shares a current or former name with a recorded unit, if any."""
+    known_names = {desired.unit.name, *former_names(desired)}
+    for name, unit in prepared.units.items():
+        is_new = name not in recorded_units
+        if is_new and known_names.intersection((name, *unit.rendered.former_names)):
+            return name
+    return None
 
 
 def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot) -> bool:
@@ -308,12 +310,12 @@ def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: State
         return True
     if promotion is not None and record is not None:
         # If the promoted commit was already applied, only --source can have replaced it since.
-        applied = record.applied_promotion_sequence or 0
-        if promotion.sequence <= applied:
+        last_applied_promotion = record.applied_promotion_sequence or 0
+        if promotion.sequence <= last_applied_promotion:
             return True
     # The transition commit that recorded the deployment shows it too. This comes last, as a shallow clone may lack it.
-    path = f":(top,literal){access.paths.environment}"
-    message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", path).stdout
+    record_path = f":(top,literal){access.paths.environment}"
+    message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", record_path).stdout
     return has_source_override(message.decode(errors="replace"))
 
 

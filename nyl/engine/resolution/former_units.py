@@ -51,7 +51,7 @@ def recall_former_units(
     """
     resolutions = {}
     newer_units = _newer_units(prepared, ledger)
-    returning_scripts = list(_unreleased_scripts(prepared, ledger, forks, newer_units))
+    scripts_to_report = list(_removed_scripts_with_records(prepared, ledger, forks, newer_units))
     for name, former in _still_declared(prepared, ledger, forks):
         if former.moved_to is not None:
             resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
@@ -65,8 +65,8 @@ def recall_former_units(
             continue
         is_hotfix = forks.is_diverged(former.removed_at)
         if not is_hotfix:
-            returning_scripts.append(name)
-    ledger.replacements = dict.fromkeys(returning_scripts, newer_units)
+            scripts_to_report.append(name)
+    ledger.replacements = dict.fromkeys(scripts_to_report, newer_units)
     # --reapply is how an operator runs such a unit as a new one.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
@@ -80,10 +80,7 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
     environment = ledger.snapshot.environment
     for name, newer in sorted(ledger.replacements.items()):
         resolution = resolutions[name]
-        observed_at_start = ledger.restored.get(name, ledger.snapshot.observed.get(name))
-        has_new_result = ledger.observed_of(name) != observed_at_start
-        has_work = resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
-        if has_new_result or has_work:
+        if _has_run_or_will_run(ledger, name, resolution):
             continue
         # A unit that is skipped for `forwardOnly: true` has its own warning.
         if resolution.is_skipped:
@@ -97,6 +94,13 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
         fix = Sentence(f"if {name} deploys something, run ", run, f"{when}; a one-off script needs no action")
         severity = Severity.ERROR if newer and is_run else Severity.WARNING
         yield Diagnostic(Code.UNIT_SKIPPED, message, fix, severity, environment, name)
+
+
+def _has_run_or_will_run(ledger: Ledger, name: str, resolution: Resolution) -> bool:
+    """Return whether a unit has a new result in this run, is ready, or only lacks an approval."""
+    observed_at_start = ledger.restored.get(name, ledger.snapshot.observed.get(name))
+    has_new_result = ledger.observed_of(name) != observed_at_start
+    return has_new_result or resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
 
 def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ...]:
@@ -113,7 +117,7 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
     return tuple(newer)
 
 
-def _unreleased_scripts(
+def _removed_scripts_with_records(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, newer: Collection[str]
 ) -> Iterator[str]:
     """Yield the scripts that a rollback brings back, and that still have their records.
@@ -128,10 +132,13 @@ def _unreleased_scripts(
     newer_commits = {recorded[name].source_commit for name in newer}
     # A removed script is normally missing from the stored ownership set. But if a newer unit comes from a dead run
     # that this run imports, that set was written before the removal.
-    is_ownership_outdated = not ledger.takeover.touched.isdisjoint(newer)
+    imported_from_dead_runs = ledger.takeover.touched
+    is_ownership_outdated = any(name in imported_from_dead_runs for name in newer)
     for name, unit in prepared.units.items():
         may_have_been_removed = is_ownership_outdated or name not in record.ownership
-        if not (name in recorded and may_have_been_removed and unit.is_script):
+        if not may_have_been_removed:
+            continue
+        if name not in recorded or not unit.is_script:
             continue
         document = recorded[name]
         # Removing a script releases it only if it has no teardown. A forward-only script has its own warning.
@@ -143,10 +150,7 @@ def _unreleased_scripts(
 
 def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks) -> Iterator[tuple[str, FormerUnit]]:
     """Yield each former unit that the source commit still declares, with the name that it has there."""
-    # An old record must not replace that of another unit, a hold, or what a dead run did under this name.
-    # A record without a uid is that of a unit that has not been created.
-    taken_names = {name for name, document in ledger.recorded.items() if document.unit.uid or ledger.is_held(name)}
-    taken_names.update(ledger.takeover.pending, ledger.dropped)  # results to import, and records to delete
+    taken_names = _names_in_use(ledger)
     oldest_first = without_recorded(former_units(ledger.snapshot), ledger.recorded)
     # If several former units had one name, the newest gets it.
     for former in reversed(oldest_first):
@@ -158,6 +162,18 @@ def _still_declared(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks)
             continue
         taken_names.add(name)
         yield name, former
+
+
+def _names_in_use(ledger: Ledger) -> set[str]:
+    """Return the names under which a restored record would overwrite another unit, a hold or a dead run's work."""
+    names: set[str] = set()
+    for name, document in ledger.recorded.items():
+        has_been_created = bool(document.unit.uid)
+        if has_been_created or ledger.is_held(name):
+            names.add(name)
+    names.update(ledger.takeover.pending)  # units with a dead run's result that is not imported yet
+    names.update(ledger.dropped)  # units whose records this run deletes
+    return names
 
 
 def _name_in_source(prepared: PreparedEnvironment, former: FormerUnit, taken_names: Collection[str]) -> str | None:
@@ -173,14 +189,14 @@ def _restore(ledger: Ledger, store: StateStore, name: str, former: FormerUnit) -
     """Copy a released unit's record and artifacts from the state's history into the ledger, under `name`."""
     desired_commit = str(former.desired_commit)
     observed_commit = str(former.observed_commit)
-    stored = former.unit.name
+    name_at_release = former.unit.name
     store.access.fetch_earlier((desired_commit, observed_commit))
     state = store.access.snapshot_at(desired_commit, observed_commit, f"at commit {desired_commit}")
-    receipt = state.observed[stored].receipt
+    receipt = state.observed[name_at_release].receipt
     assert receipt is not None
-    artifacts = {artifact: ledger.stored_artifact(state, stored, artifact) for artifact in receipt.artifacts}
-    if name != stored:
-        state = Renaming(state.environment, {stored: name}).snapshot(state)
+    artifacts = {artifact: ledger.stored_artifact(state, name_at_release, artifact) for artifact in receipt.artifacts}
+    if name != name_at_release:
+        state = Renaming(state.environment, {name_at_release: name}).snapshot(state)
     ledger.restore(mark_active(state.desired[name]), Checkpoint(state.observed[name], artifacts))
 
 
@@ -193,17 +209,17 @@ def _resolve_moved(
         why = f"it was moved to {former.moved_to}, which no longer records it"
         return _blocked_without_record(environment, name, why)
     address, producer = found
-    moved = f"it was moved to {address.environment}"
+    why = f"it was moved to {address.environment}"
     # Skipping the unit would silently drop a hotfix's change to it. The source commit does not contain the move, so
     # its version of the unit is older unless it has changed it. An unknown history (None) does not count as a change.
-    has_own_version = forks.is_older(name, former.removed_at) is False
-    if has_own_version:
+    is_changed_in_source = forks.is_older(name, former.removed_at) is False
+    if is_changed_in_source:
         fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"
-        return _blocked(environment, name, f"{moved}, and the source commit changes it", fix)
+        return _blocked(environment, name, f"{why}, and the source commit changes it", fix)
     if isinstance(producer, Unavailable):
         fix = producer.fix or Sentence("run ", command("reconcile", str(address.environment)), " until it is current")
-        return _blocked(environment, name, f"{moved}, and {producer.reason}", fix)
-    message = f"unit {name} does not run in {environment}, because {moved}; its consumers read {address}"
+        return _blocked(environment, name, f"{why}, and {producer.reason}", fix)
+    message = f"unit {name} does not run in {environment}, because {why}; its consumers read {address}"
     warning = Diagnostic(Code.UNIT_MOVED, message, "no action is needed", Severity.WARNING, environment, name)
     decision = Decision(DecisionStatus.CURRENT, f"moved to {address.environment}")
     return Resolution(decision, producer.receipt.execution_key, warnings=(warning,), moved=producer)

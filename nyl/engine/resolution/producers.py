@@ -4,8 +4,8 @@ Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` find
 `shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
 or its environment may since have been renamed, moved or removed. The lookup has these steps:
 
-1. `_environment_of` finds the present name of `shared`.
-2. `_find_in` finds the name under which its state stores `net`.
+1. `_present_environment_name` finds the present name of `shared`.
+2. `_find_in_state` finds the name under which its state stores `net`.
 3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that,
    `_was_removed` distinguishes a removed unit from one that is not deployed yet.
 4. `recorded_producer_receipt` decides whether the record's receipt may be read.
@@ -52,7 +52,7 @@ ArtifactReader = Callable[[str, str], Any]
 """Reads an artifact by unit and artifact name."""
 
 
-_NOT_MOVED = (Code.STATE_MISSING, Code.STATE_FOREIGN)
+_ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)
 """The errors of a renamed environment before `nyl state move`."""
 
 _Obstacles = Mapping[str, str]
@@ -218,35 +218,75 @@ class ForeignProducers(Struct, dict=True):
 
     def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
         """Return the readable receipt of a unit in another environment."""
-        environment = self._environment_of(address)
+        environment = self._present_environment_name(address)
         outcome = self.preceding.get(environment, UpstreamOutcome())
         # The state of a failed environment may lack the changes that this invocation should have deployed first.
         if outcome.failure is not None:
             return Unavailable(outcome.failure)
         if environment not in self.environments:
-            return self._undeclared(address)
+            return self._unknown_environment(address)
         recorded = self._recorded_state(environment)
         if isinstance(recorded, RecordedNames):
-            return self._find_in(environment, recorded, address, outcome)
+            return self._find_in_state(environment, recorded, address, outcome)
         obstacle = outcome.obstacle(address.unit)
         if obstacle:
             return Unavailable(obstacle, is_selected=True)
-        return _unreadable(environment, recorded)
+        return _unreadable_state(environment, recorded)
 
-    def _find_in(
+    @cached_property
+    def _source(self) -> Source:
+        """The consumer's source. Its `commit` has the files, and `tip` the history. They differ with --worktree."""
+        return self.source or Source(str(self.states.workspace.head))
+
+    @cached_property
+    def _environments_not_in_source(self) -> list[str]:
+        """The environments that the consumer's source lacks. It may know one of them by a former name."""
+        known = self.states.workspace.partial_project_at(self._source.commit).declared
+        return sorted(self.environments.keys() - known.keys())
+
+    def _present_environment_name(self, address: UnitAddress) -> str:
+        """Return the current name of a producer's environment. If several have had that name, it means the oldest."""
+        name = address.environment or ""
+        renamed_states = []
+        for other in self._environments_not_in_source:
+            if other == name:
+                continue
+            recorded = self._recorded_state(other)
+            if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
+                renamed_states.append(recorded.state)
+        if not renamed_states:
+            return name
+        oldest = min(renamed_states, key=lambda state: state.record.initialized_at)
+        return oldest.environment
+
+    def _unknown_environment(self, address: UnitAddress) -> Unavailable:
+        """Explain an environment that no declaration and no readable state names."""
+        name = address.environment or ""
+        fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
+        for other in self._environments_not_in_source:
+            error = self._recorded_state(other)
+            if not isinstance(error, NylError):
+                continue
+            # The unreadable state may be that of the renamed environment, so the producer may well exist.
+            if error.diagnostic.code not in _ERRORS_BEFORE_STATE_MOVE:
+                return _unreadable_state(other, error)
+            move = command("state move", other, from_environment=name)
+            fix = Clauses(fix, Sentence(f"if {name} was renamed to {other}, run ", move, " instead"))
+        return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
+
+    def _find_in_state(
         self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
-        # The record's own current and former names come first, and then the `movedFrom` of the declared units.
-        matched = recorded.find(address.unit, self._source)
-        stored = matched or self._name_in_rename(recorded, address.unit)
-        document = recorded.state.desired.get(stored)
+        name_via_records = recorded.find(address.unit, self._source)
+        stored_name = name_via_records or self._name_via_moved_from(recorded, address.unit)
+        document = recorded.state.desired.get(stored_name)
         if document is None:
             moved = self._follow_move(recorded, address.unit)
             if moved is not None:
                 return moved
         # This invocation's outcome may list a renamed unit under either name.
-        obstacle = outcome.obstacle(matched or address.unit) or outcome.obstacle(stored)
+        obstacle = outcome.obstacle(name_via_records or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
             # A removed unit waits for its teardown, which says nothing about its receipt.
             awaits_teardown = document is not None and self._has_left(document)
@@ -255,7 +295,31 @@ class ForeignProducers(Struct, dict=True):
         # Otherwise the consumer would be told to wait for a receipt that never comes.
         if document is None and self._was_removed(recorded, address.unit):
             return _removed(address, environment)
-        return self._receipt(recorded, address, stored)
+        return self._read_receipt(recorded, address, stored_name)
+
+    def _name_via_moved_from(self, recorded: RecordedNames, unit: str) -> str:
+        """Find a producer's stored name through the declared units' `movedFrom`. Without a match, return `unit`."""
+        state = recorded.state
+        if not state.desired:
+            return unit
+        declared = self._next_declared_units(state.environment)
+        if unit not in declared:
+            # The consumer uses a name that the producer lists in `movedFrom`.
+            for new, declaration in declared.items():
+                if unit in declaration.former_names:
+                    return new
+            return unit
+        # The consumer uses the new name, but the producer's environment may not have applied the rename yet.
+        all_names = {unit, *declared[unit].former_names}
+        undeclared_records = {old: document for old, document in state.desired.items() if old not in declared}
+        old_names = all_names & undeclared_records.keys()
+        if old_names:
+            return next(iter(old_names))
+        # After the revert of a rename, only the record still has both names.
+        for old, document in undeclared_records.items():
+            if all_names.intersection(former_names(document)):
+                return old
+        return unit
 
     def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
         """Find a moved unit by its uid, because it may have been renamed or moved again."""
@@ -265,12 +329,12 @@ class ForeignProducers(Struct, dict=True):
             if isinstance(recorded, NylError):
                 # An unreadable destination does not show that the unit is gone.
                 if environment == former.moved_to:
-                    return UnitAddress(former.unit.name, environment), _unreadable(environment, recorded)
+                    return UnitAddress(former.unit.name, environment), _unreadable_state(environment, recorded)
                 continue
-            stored = recorded.name_of(former.unit.uid)
-            if stored:
-                address = UnitAddress(stored, environment)
-                return address, self._receipt(recorded, address, stored)
+            stored_name = recorded.name_of(former.unit.uid)
+            if stored_name:
+                address = UnitAddress(stored_name, environment)
+                return address, self._read_receipt(recorded, address, stored_name)
         return None
 
     def _follow_move(self, recorded: RecordedNames, unit: str) -> ProducerReceipt | Unavailable | None:
@@ -290,63 +354,29 @@ class ForeignProducers(Struct, dict=True):
             return producer
         return None
 
-    def lasting_obstacle(self, address: UnitAddress, references: Iterable[Reference]) -> Unavailable | None:
-        """Return why a producer, or a value that `references` read, will not become available without a change."""
-        producer = self(address)
-        if isinstance(producer, Unavailable):
-            return producer if producer.is_lasting else None
-        for reference in references:
-            try:
-                producer.value(reference)
-            except NylError:
-                return self._missing_value(reference, producer)
-        return None
+    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
+        """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
+        if recorded.state.environment_record is None:
+            return False
+        next_deployment = self._next_deployment(recorded.state.environment)
+        if next_deployment is None:
+            return False
+        if any(unit in (each.name, *each.former_names) for each in next_deployment.rendering.units.values()):
+            return False
+        # The commit that the producer's environment deploys next lacks the unit. If its merge base with the
+        # consumer's commit declares the unit, it was removed since.
+        with suppress(NylError):
+            refs = SourceRemote(self.states.workspace).refs
+            base = fetch_merge_base(refs, self._source.tip, next_deployment.source.commit)
+            return base is not None and unit in recorded.declared_at(base)
+        return False
 
-    @cached_property
-    def _source(self) -> Source:
-        """The consumer's source. Its `commit` has the files, and `tip` the history. They differ with --worktree."""
-        return self.source or Source(str(self.states.workspace.head))
-
-    @cached_property
-    def _environments_not_in_source(self) -> list[str]:
-        """The environments that the consumer's source lacks. It may know one of them by a former name."""
-        known = self.states.workspace.partial_project_at(self._source.commit).declared
-        return sorted(self.environments.keys() - known.keys())
-
-    def _environment_of(self, address: UnitAddress) -> str:
-        """Return the current name of a producer's environment. If several have had that name, it means the oldest."""
-        name = address.environment or ""
-        renamed = []
-        for other in self._environments_not_in_source:
-            if other == name:
-                continue
-            recorded = self._recorded_state(other)
-            if isinstance(recorded, RecordedNames) and name in recorded.environment_names:
-                renamed.append(recorded.state)
-        if not renamed:
-            return name
-        oldest = min(renamed, key=lambda state: state.record.initialized_at)
-        return oldest.environment
-
-    def _undeclared(self, address: UnitAddress) -> Unavailable:
-        """Explain an environment that no declaration and no readable state names."""
-        name = address.environment or ""
-        fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
-        for other in self._environments_not_in_source:
-            error = self._recorded_state(other)
-            if not isinstance(error, NylError):
-                continue
-            # The unreadable state may be that of the renamed environment, so the producer may well exist.
-            if error.diagnostic.code not in _NOT_MOVED:
-                return _unreadable(other, error)
-            move = command("state move", other, from_environment=name)
-            fix = Clauses(fix, Sentence(f"if {name} was renamed to {other}, run ", move, " instead"))
-        return Unavailable(f"Environment {name} was not found in the working tree", fix=fix, is_lasting=True)
-
-    def _receipt(self, recorded: RecordedNames, address: UnitAddress, stored: str) -> ProducerReceipt | Unavailable:
-        """Read the record with the name `stored`. If it is unreadable and waiting does not help, add the fix."""
+    def _read_receipt(
+        self, recorded: RecordedNames, address: UnitAddress, stored_name: str
+    ) -> ProducerReceipt | Unavailable:
+        """Read the record with the name `stored_name`. If it is unreadable and waiting does not help, add the fix."""
         state = recorded.state
-        document = state.desired.get(stored)
+        document = state.desired.get(stored_name)
         if document is not None and document.lifecycle is LifecycleState.DELETING:
             declared = recorded.declared_at(self._source.commit).get(address.unit)
             # The unit changed its kind. The consumer wants the successor's outputs, not those of this record.
@@ -356,62 +386,26 @@ class ForeignProducers(Struct, dict=True):
         producer = recorded_producer_receipt(
             address,
             document,
-            state.observed.get(stored),
+            state.observed.get(stored_name),
             state.observed_commit,
-            lambda _, artifact: read_artifact(state, stored, artifact),
-            state.attestations.get(stored),
+            lambda _, artifact: read_artifact(state, stored_name, artifact),
+            state.attestations.get(stored_name),
         )
         if isinstance(producer, ProducerReceipt):
             producer = self._with_retest_facts(producer, document)
-            return replace(producer, upstream_runs=upstream_runs(state, stored))
+            return replace(producer, upstream_runs=upstream_runs(state, stored_name))
         if document is None:
             return producer
+        return self._with_fix_if_leaving(producer, address, document)
+
+    def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
+        """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
         has_left = self._has_left(document)
         is_teardown_requested_or_started = is_permitted(document)
         if has_left or is_teardown_requested_or_started:
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
-
-    def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain a value that a receipt lacks, unless a pending change of the producer may provide it."""
-        environment = self._environment_of(UnitAddress(producer.provenance.unit, producer.provenance.environment))
-        recorded = self._recorded_state(environment)
-        upcoming = self._upcoming(environment)
-        assert isinstance(recorded, RecordedNames)
-        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
-        if upcoming is None:
-            return None
-        keeps_its_receipt = self._has_left(document) or recorded.is_unchanged(document, upcoming.source.commit)
-        if not keeps_its_receipt:
-            return None
-        restore = f"let {environment}/{document.unit.name} provide it again and run "
-        fix = Sentence("deploy a commit that does not read it, or ", restore, command("reconcile", environment))
-        return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
-
-    def _name_in_rename(self, recorded: RecordedNames, unit: str) -> str:
-        """Find a producer's stored name through the declared units' `movedFrom`. Without a match, return `unit`."""
-        state = recorded.state
-        if not state.desired:
-            return unit
-        declared = self._declared(state.environment)
-        if unit not in declared:
-            # The consumer uses a name that the producer lists in `movedFrom`.
-            for new, declaration in declared.items():
-                if unit in declaration.former_names:
-                    return new
-            return unit
-        # The consumer uses the new name, but the producer's environment may not have applied the rename yet.
-        listed = {unit, *declared[unit].former_names}
-        leaving = {old: document for old, document in state.desired.items() if old not in declared}
-        old_names = listed & leaving.keys()
-        if old_names:
-            return next(iter(old_names))
-        # After the revert of a rename, only the record still has both names.
-        for old, document in leaving.items():
-            if listed.intersection(former_names(document)):
-                return old
-        return unit
 
     def _with_retest_facts(self, producer: ProducerReceipt, document: DesiredUnit | None) -> ProducerReceipt:
         if document is None or not producer.declared:
@@ -426,37 +420,49 @@ class ForeignProducers(Struct, dict=True):
         """Return whether a unit has left the ownership set, and its next reconcile will not restore it."""
         if document.lifecycle not in (LifecycleState.DELETING, LifecycleState.RETAINED):
             return False
-        upcoming = self._upcoming(document.unit.environment)
-        if upcoming is None:
+        next_deployment = self._next_deployment(document.unit.environment)
+        if next_deployment is None:
             return False
         all_names = {document.unit.name, *former_names(document)}
-        for unit in upcoming.rendering.units.values():
+        for unit in next_deployment.rendering.units.values():
             if _has_kind(unit, document) and all_names.intersection((unit.name, *unit.former_names)):
                 return False
         return True
 
-    def _was_removed(self, recorded: RecordedNames, unit: str) -> bool:
-        """Return whether a producer has no record because it was removed, rather than because it is not added yet."""
-        if recorded.state.environment_record is None:
-            return False
-        upcoming = self._upcoming(recorded.state.environment)
-        if upcoming is None:
-            return False
-        if any(unit in (each.name, *each.former_names) for each in upcoming.rendering.units.values()):
-            return False
-        # The commit that the producer's environment deploys next lacks the unit. If its merge base with the
-        # consumer's commit declares the unit, it was removed since.
-        with suppress(NylError):
-            refs = SourceRemote(self.states.workspace).refs
-            base = fetch_merge_base(refs, self._source.tip, upcoming.source.commit)
-            return base is not None and unit in recorded.declared_at(base)
-        return False
+    def lasting_obstacle(self, address: UnitAddress, references: Iterable[Reference]) -> Unavailable | None:
+        """Return why a producer, or a value that `references` read, will not become available without a change."""
+        producer = self(address)
+        if isinstance(producer, Unavailable):
+            return producer if producer.is_lasting else None
+        for reference in references:
+            try:
+                producer.value(reference)
+            except NylError:
+                return self._missing_value(reference, producer)
+        return None
 
-    def _declared(self, environment: str) -> Mapping[str, RenderedUnit]:
-        upcoming = self._upcoming(environment)
-        return upcoming.rendering.units if upcoming else {}
+    def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
+        """Explain a value that a receipt lacks, unless a pending change of the producer may provide it."""
+        address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
+        environment = self._present_environment_name(address)
+        recorded = self._recorded_state(environment)
+        next_deployment = self._next_deployment(environment)
+        assert isinstance(recorded, RecordedNames)
+        document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
+        if next_deployment is None:
+            return None
+        keeps_its_receipt = self._has_left(document) or recorded.is_unchanged(document, next_deployment.source.commit)
+        if not keeps_its_receipt:
+            return None
+        provide_again = f"let {environment}/{document.unit.name} provide it again and run "
+        fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
+        return Unavailable(f"{reference} no longer exists", fix=fix, is_lasting=True)
 
-    def _upcoming(self, environment: str) -> RenderedEnvironment | None:
+    def _next_declared_units(self, environment: str) -> Mapping[str, RenderedUnit]:
+        next_deployment = self._next_deployment(environment)
+        return next_deployment.rendering.units if next_deployment else {}
+
+    def _next_deployment(self, environment: str) -> RenderedEnvironment | None:
         """Return an environment as its next reconcile would render it, or None if that fails."""
         if environment not in self._rendered:
             invocation = open_invocation(self.states.workspace, Selection((environment,)), SourceChoice())
@@ -482,7 +488,7 @@ def _without_receipt(address: UnitAddress) -> Unavailable:
     return Unavailable(Clauses(Awaited(str(address), "has no receipt yet")), is_pending=True)
 
 
-def _unreadable(environment: str, error: NylError) -> Unavailable:
+def _unreadable_state(environment: str, error: NylError) -> Unavailable:
     cause = error.diagnostic
     # An uninitialized producer is the ordinary start of a project, and its own commands say what to do.
     fix = "" if cause.code is Code.STATE_MISSING else cause.fix
@@ -491,7 +497,7 @@ def _unreadable(environment: str, error: NylError) -> Unavailable:
 
 def _removed(address: UnitAddress, environment: str) -> Unavailable:
     renamed = f"if it was only renamed, add {address.unit} to the unit's `movedFrom` instead"
-    fix = Clauses(_redeclaration(address, UnitAddress(address.unit, environment)), renamed)
+    fix = Clauses(_fix_for_removed_producer(address, UnitAddress(address.unit, environment)), renamed)
     return Unavailable(f"{address} no longer exists", fix=fix, is_lasting=True)
 
 
@@ -502,11 +508,11 @@ def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, ha
     if is_teardown_only_requested:
         return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
     if has_left:
-        return _redeclaration(address, UnitAddress(unit.name, unit.environment))
+        return _fix_for_removed_producer(address, UnitAddress(unit.name, unit.environment))
     return Sentence("run ", command("reconcile", unit.environment), f" until it has created {unit.name} again")
 
 
-def _redeclaration(address: UnitAddress, producer: UnitAddress) -> str:
+def _fix_for_removed_producer(address: UnitAddress, producer: UnitAddress) -> str:
     return Sentence(
         f"deploy a commit that does not use {address}, or declare {producer.unit} again and run ",
         command("reconcile", producer.environment or ""),

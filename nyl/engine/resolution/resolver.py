@@ -14,8 +14,8 @@ readable passes through four steps:
    it, whatever the key.
 3. `_resolve_forward_only` skips it if it is *forward-only* (`forwardOnly: true`) and the source commit has an older
    version. This keeps a rollback from running an old migration against a newer database.
-4. `_permit` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated test. It makes
-   the unit wait if the execution needs an approval.
+4. `_apply_run_rules` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated
+   test. It makes the unit wait if the execution needs an approval.
 
 The records come from the *ledger*: the state that the run read, with its own results on top. Resolving changes it in
 three ways. It notes each unit's dependencies, clears a failure whose change was reverted, and calls `ledger.settle`,
@@ -103,7 +103,7 @@ _Producers = Mapping[UnitAddress, ProducerReceipt | Unavailable]
 
 _WANTS_TO_RUN = (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
-_OBSTACLES = {
+_WHY_UNREADABLE = {
     DecisionStatus.FAILED: "failed",
     DecisionStatus.UNCERTAIN: "is uncertain",
     DecisionStatus.HELD: phrased("is held and has no receipt", "is held and not deployed"),
@@ -215,25 +215,25 @@ class Resolver:
         self._dependents = dependents_of({name: unit.needs for name, unit in units.items()})
 
         # These provide the inputs of an execution key.
-        self._inputs = inputs
-        self._foreign = foreign
-        self._complete = complete
+        self._inputs_of = inputs
+        self._foreign_producer = foreign
+        self._complete_spec = complete
         self._promotions = promotions or Promotions()
 
         # These decide whether a unit runs with that key.
         self.ledger = ledger
         self._rules = rules or RunRules()
-        self._review = review
+        self._reviewer = review
         self._source = source or SourceFacts()
-        self._rotated = rotated
+        self._rotated_secrets = rotated
 
         self.resolutions: dict[str, Resolution] = {}
         self._awaited: dict[str, set[str]] = {}
         """Unit -> the producers in its environment that it still waits for."""
-        self._evaluated: dict[str, _Evaluation | NylError] = {}
-        """The results of `_evaluate_ahead`, by unit."""
-        self._reviews: dict[tuple[str, str], ReviewDecision] = {}
-        """The reviews of `_evaluate_ahead`, by unit and execution key."""
+        self._early_evaluations: dict[str, _Evaluation | NylError] = {}
+        """The results of `_evaluate_early`, by unit."""
+        self._early_reviews: dict[tuple[str, str], ReviewDecision] = {}
+        """The reviews of `_evaluate_early`, by unit and execution key."""
         self.renew(order)
 
     def is_older(self, unit: str, recorded: str) -> bool | None:
@@ -247,14 +247,14 @@ class Resolver:
 
     def review_with(self, review: Reviewer) -> None:
         """Replace the reviewer and resolve all units again."""
-        self._review = review
-        self._reviews.clear()
+        self._reviewer = review
+        self._early_reviews.clear()
         self.renew(self._order)
 
     def rebase(self, ledger: Ledger) -> None:
         """Resolve all units against a newer ledger."""
         self.ledger = ledger
-        self._evaluated.clear()
+        self._early_evaluations.clear()
         self.renew(self._order)
 
     def ready(self, only: frozenset[str] | None) -> list[str]:
@@ -318,7 +318,7 @@ class Resolver:
                     continue
                 producers = self._producers(consumer)
                 if self._can_evaluate(consumer, producers):
-                    evaluations[consumer.name] = partial(self._evaluate_ahead, consumer, producers)
+                    evaluations[consumer.name] = partial(self._evaluate_early, consumer, producers)
                 elif self.resolutions[consumer.name].kept_commit is not None:
                     # A skipped forward-only unit needs no values, so it can still unblock its consumers.
                     pending.append(consumer)
@@ -341,8 +341,8 @@ class Resolver:
         # "Derived" dependencies come from the unit's files, such as Terragrunt's `dependency` blocks. Keys of earlier
         # releases lack them. Such a key stays valid until they run again, so that an upgrade alone runs nothing.
         derived = (address.seen_from(environment) for address in unit.rendered.derived)
-        unchanged = [receipts[address] for address in derived if address in receipts and address not in running]
-        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, unchanged)
+        derived_receipts = [receipts[address] for address in derived if address in receipts and address not in running]
+        spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived_receipts)
 
         # A dependency can run again with the same key, as for a drift repair. Its run ID is therefore stored with the
         # inputs, outside the key, and `_decide` compares it with the one in the unit's receipt.
@@ -351,7 +351,8 @@ class Resolver:
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
         # Run IDs are also stored for "followed" producers, whose resources the unit reads, as through a remote state.
         followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
-        return KeyedInputs(key, spec, with_followed_runs(inputs, key, receipt, followed))
+        inputs = with_followed_runs(inputs, key, receipt, followed)
+        return KeyedInputs(key, spec, inputs)
 
     def foresee(self, unit: CheckedUnit, keyed: KeyedInputs, *, reruns: bool) -> Resolution:
         """Resolve a waiting unit as the run will after its producers, without changing the ledger.
@@ -362,19 +363,20 @@ class Resolver:
         if reruns and decision.status is DecisionStatus.CURRENT:
             decision = Decision(DecisionStatus.READY)
         resolution = Resolution(decision, keyed.key, keyed.spec, keyed.inputs)
-        forward_only = self._resolve_forward_only(unit, resolution)
-        if forward_only is None:
+        skipped_or_blocked = self._resolve_forward_only(unit, resolution)
+        if skipped_or_blocked is None:
             # The review is left out, because it could run a fingerprint, and the plan has closed its checkouts.
             candidate = self._candidate(unit, keyed.key, keyed.spec, decision)
             return replace(resolution, decision=permit(candidate, self._rules))
-        if forward_only.key is None:
+        is_blocked_by_lost_history = skipped_or_blocked.key is None
+        if is_blocked_by_lost_history:
             # The unit's history is lost, but its provisional plan still needs the spec.
-            return replace(resolution, decision=forward_only.decision)
-        return forward_only
+            return replace(resolution, decision=skipped_or_blocked.decision)
+        return skipped_or_blocked
 
     def _unblock_consumers(self, name: str) -> list[CheckedUnit]:
         """Return the consumers that waited only for this unit, if its receipt is now readable."""
-        if isinstance(self._own_producer(name), Unavailable):
+        if isinstance(self._producer_in_environment(name), Unavailable):
             return []
         unblocked = []
         for consumer in sorted(self._dependents[name]):
@@ -392,17 +394,17 @@ class Resolver:
             return False
         return self._incarnation_conflict(unit) is None
 
-    def _evaluate_ahead(self, unit: CheckedUnit, producers: _Producers) -> None:
+    def _evaluate_early(self, unit: CheckedUnit, producers: _Producers) -> None:
         """Store the slow parts of a resolution.
 
         They stay valid until `rebase`, because the producers are readable, and so will not run and change their values.
         """
         evaluation = self._evaluate(unit, producers)
-        self._evaluated[unit.name] = evaluation
+        self._early_evaluations[unit.name] = evaluation
         if isinstance(evaluation, NylError) or evaluation.key is None:
             return
-        if self._review:
-            self._reviews[unit.name, evaluation.key] = self._review(unit, evaluation.key, evaluation.references)
+        if self._reviewer:
+            self._early_reviews[unit.name, evaluation.key] = self._reviewer(unit, evaluation.key, evaluation.references)
 
     def _resolve(self, unit: CheckedUnit) -> Resolution:
         """Resolve one unit. Its producers must have been resolved before it."""
@@ -432,10 +434,10 @@ class Resolver:
             return self._resolve_without_values(unit, producers, why_blocked, promotion_error)
 
         resolution = self._compare_with_state(unit, producers)
-        forward_only = self._resolve_forward_only(unit, resolution)
-        if forward_only is not None:
-            return forward_only
-        return self._permit(unit, resolution)
+        skipped_or_blocked = self._resolve_forward_only(unit, resolution)
+        if skipped_or_blocked is not None:
+            return skipped_or_blocked
+        return self._apply_run_rules(unit, resolution)
 
     def _resolve_without_values(
         self, unit: CheckedUnit, producers: _Producers, why_blocked: str, promotion_error: NylError | None
@@ -459,17 +461,17 @@ class Resolver:
 
     def _skip_without_values(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
         """Apply `_resolve_forward_only` to a unit whose key is unknown. Return None if the unit is not skipped."""
-        commit = self._forward_only_commit(unit)
-        if commit is None or not self._goes_back(unit.name, commit, key=None):
+        receipt_commit = self._forward_only_commit(unit)
+        if receipt_commit is None or not self._is_older_than_executed(unit.name, receipt_commit, key=None):
             return None
-        own = {address: producer for address, producer in producers.items() if address.environment is None}
+        same_environment = {address: producer for address, producer in producers.items() if address.environment is None}
         # It still waits for the units of its own environment, so that its consumers run after them.
-        if _unavailable(own):
-            waiting = self._resolve_waiting(unit, own, _why_unavailable(own))
-            return replace(waiting, kept_commit=commit)
+        if _unavailable(same_environment):
+            waiting = self._resolve_waiting(unit, same_environment, _why_unavailable(same_environment))
+            return replace(waiting, kept_commit=receipt_commit)
         self.ledger.settle(unit.name, key=None)
         # This stands in for the result of `_compare_with_state`, which needs the values.
-        without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=own)
+        without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=same_environment)
         return self._resolve_forward_only(unit, without_key)
 
     def _forward_only_commit(self, unit: CheckedUnit) -> str | None:
@@ -480,13 +482,13 @@ class Resolver:
         observed = self.ledger.observed_of(unit.name)
         return forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
 
-    def _goes_back(self, name: str, receipt_commit: str, key: str | None) -> bool | None:
+    def _is_older_than_executed(self, name: str, receipt_commit: str, key: str | None) -> bool | None:
         """Return whether the source has an older version of a unit than one that has run; None if that is unknown."""
-        if self._goes_back_from_attempt(name, receipt_commit, key):
+        if self._is_older_than_attempt(name, receipt_commit, key):
             return True
         return self.is_older(name, receipt_commit)
 
-    def _goes_back_from_attempt(self, name: str, receipt_commit: str, key: str | None) -> bool:
+    def _is_older_than_attempt(self, name: str, receipt_commit: str, key: str | None) -> bool:
         """Return whether the source goes back from an execution that started after the receipt and did not succeed.
 
         Suppose that version 1 of a migration succeeded and version 3 failed. A rollback to version 1 must not run it
@@ -512,8 +514,8 @@ class Resolver:
         If the source has an older version, the unit is skipped and keeps its receipt. If that is unknown, a unit that
         would run is blocked.
         """
-        commit = self._forward_only_commit(unit)
-        if commit is None:
+        receipt_commit = self._forward_only_commit(unit)
+        if receipt_commit is None:
             return None
         observed = self.ledger.observed_of(unit.name)
         if observed is None or observed.receipt is None:
@@ -521,23 +523,27 @@ class Resolver:
         # The comparison may fetch history, and a unit that is up to date keeps its receipt whatever the result.
         if self._is_up_to_date(unit, resolution):
             return None
-        goes_back = self._goes_back(unit.name, commit, resolution.key)
+        is_older = self._is_older_than_executed(unit.name, receipt_commit, resolution.key)
         would_run = resolution.status is DecisionStatus.READY and resolution.key is not None
         # Without the receipt's history, as after a force push, both running and skipping the unit would be a guess.
-        if goes_back is None and would_run:
-            warning = lost_history_warning(self.ledger.snapshot.environment, unit.name, commit, self._source.commit)
-            return Resolution(decide_blocked(lost_history_reason(commit), observed, Cause.ERROR), warnings=(warning,))
-        if not goes_back:
+        if is_older is None and would_run:
+            return self._resolve_lost_history(unit.name, receipt_commit, observed)
+        if not is_older:
             return None
-        decision = decide_kept(resolution.decision, commit, observed, drift_of(observed, self.ledger.snapshot))
+        decision = decide_kept(resolution.decision, receipt_commit, observed, drift_of(observed, self.ledger.snapshot))
         return replace(
             resolution,
             decision=decision,
             key=observed.receipt.execution_key if decision.readable else resolution.key,
             error=None,
-            kept_commit=commit,
+            kept_commit=receipt_commit,
             awaits_retry=needs_retry(observed) and not self._rules.retries,
         )
+
+    def _resolve_lost_history(self, name: str, receipt_commit: str, observed: ObservedUnit) -> Resolution:
+        warning = lost_history_warning(self.ledger.snapshot.environment, name, receipt_commit, self._source.commit)
+        decision = decide_blocked(lost_history_reason(receipt_commit), observed, Cause.ERROR)
+        return Resolution(decision, warnings=(warning,))
 
     def _is_up_to_date(self, unit: CheckedUnit, resolution: Resolution) -> bool:
         """Return whether a run would neither start a unit, nor replace the commit in its record with the source's."""
@@ -550,27 +556,34 @@ class Resolver:
             return False
         return not self._source.changes_record(unit, resolution)
 
-    def _permit(self, unit: CheckedUnit, resolution: Resolution) -> Resolution:
+    def _apply_run_rules(self, unit: CheckedUnit, resolution: Resolution) -> Resolution:
         """Apply the run's options, the unit's approvals and the reviewed plan to a preliminary decision."""
         if resolution.key is None or resolution.resolved_spec is None:
             repair = repair_of(self.ledger.observed_of(unit.name))
             return replace(resolution, decision=permit_unevaluated(resolution.decision, repair))
         candidate = self._candidate(unit, resolution.key, resolution.resolved_spec, resolution.decision)
         decision = permit(candidate, self._rules)
+        review = self._review_for(unit, candidate.key, resolution.references, decision)
+        if review is not None:
+            reviewed = replace(candidate, review=review)
+            return replace(resolution, decision=permit(reviewed, self._rules))
+        permitted = replace(resolution, decision=decision)
+        if decision.status is DecisionStatus.CURRENT:
+            return self._with_retest(unit, permitted, candidate)
+        return permitted
+
+    def _review_for(
+        self, unit: CheckedUnit, key: str, references: Mapping[str, Any], decision: Decision
+    ) -> ReviewDecision | None:
+        """Return how options such as --plan and --no-destroy limit a unit, or None if the unit needs no review."""
         refused_plan = self.ledger.stopped.get(unit.name)
+        # This run has already refused the unit's plan, so the unit must not become ready again.
         if refused_plan is not None:
-            # This run has already refused the unit's plan, so the unit must not become ready again.
-            review = ReviewDecision.of(refused_plan.stop)
-        elif self._review and decision.status in _WANTS_TO_RUN:
-            # A review can be slow, so only the units that have work get one.
-            earlier = self._reviews.get((unit.name, candidate.key))
-            review = earlier or self._review(unit, candidate.key, resolution.references)
-        elif decision.status is DecisionStatus.CURRENT:
-            return self._with_retest(unit, replace(resolution, decision=decision), candidate)
-        else:
-            return replace(resolution, decision=decision)
-        reviewed = replace(candidate, review=review)
-        return replace(resolution, decision=permit(reviewed, self._rules))
+            return ReviewDecision.of(refused_plan.stop)
+        # A review can be slow, so only the units that have work get one.
+        if self._reviewer and decision.status in _WANTS_TO_RUN:
+            return self._early_reviews.get((unit.name, key)) or self._reviewer(unit, key, references)
+        return None
 
     def _candidate(self, unit: CheckedUnit, key: str, spec: Mapping[str, Any], decision: Decision) -> Candidate:
         """Gather the facts from which `permit` decides whether a unit runs, and whether it needs an approval."""
@@ -600,8 +613,8 @@ class Resolver:
         if retest.method is not RetestMethod.EXECUTION or not self._rules.may_retest(unit.name):
             return resolution
         review = ReviewDecision()
-        if self._review:
-            review = self._review(unit, candidate.key, resolution.references)
+        if self._reviewer:
+            review = self._reviewer(unit, candidate.key, resolution.references)
         # The reviewed plan did not announce the test, so it waits for the next run.
         if review.stop is not None:
             return resolution
@@ -626,9 +639,10 @@ class Resolver:
         dependency = outdating_dependency(spec, attestations.of(unit.name))
         # An execution only repeats a test that had a result. A recheck has no effects, so it needs no old result,
         # but there must be an attestation that the driver reports. Only a person repeats an external test.
-        checks_without_result = method is RetestMethod.RECHECK and dependency is None
-        if checks_without_result and declared_names(spec, external=False):
-            dependency = attestations.later_dependency(unit.name)
+        if dependency is None and method is RetestMethod.RECHECK:
+            reported_by_driver = declared_names(spec, external=False)
+            if reported_by_driver:
+                dependency = attestations.later_dependency(unit.name)
         if method and dependency:
             return Retest(method, dependency)
         return None
@@ -667,14 +681,14 @@ class Resolver:
         included = self._compare_with_state(unit, producers)
         # A current receipt does not rule out work, such as a drift repair.
         if included.status is DecisionStatus.CURRENT:
-            included = self._permit(unit, included)
+            included = self._apply_run_rules(unit, included)
         if included.status is DecisionStatus.CURRENT:
             return included
         return replace(included, decision=Decision(DecisionStatus.HELD, "a change is pending", stop=stop), retest=None)
 
     def _compare_with_state(self, unit: CheckedUnit, producers: _Producers) -> Resolution:
         """Make the preliminary decision for a unit whose producers are all readable."""
-        evaluation = self._evaluated.get(unit.name) or self._evaluate(unit, producers)
+        evaluation = self._early_evaluations.get(unit.name) or self._evaluate(unit, producers)
         if isinstance(evaluation, NylError):
             return _failed_evaluation(unit, evaluation)
         # Import a dead run's result first. Otherwise the unit would repeat an execution that has already succeeded.
@@ -722,9 +736,9 @@ class Resolver:
             retries=self._rules.retries,
         )
         decision = decide_rerun(decision, inputs, observed)
-        if self._rotated is None:
+        if self._rotated_secrets is None:
             return decision
-        return decide_rotation(decision, self._rotated(unit.name, observed))
+        return decide_rotation(decision, self._rotated_secrets(unit.name, observed))
 
     def _evaluate(self, unit: CheckedUnit, producers: _Producers) -> _Evaluation | NylError:
         """Substitute a unit's references and compute its execution key. All producers must be readable."""
@@ -742,9 +756,9 @@ class Resolver:
                 values[reference.pointer] = producer.value(reference)
                 provenance[reference.pointer] = producer.provenance
             resolved = substitute(unit.rendered.spec, values) if values else unit.rendered.spec
-            completion = self._complete(unit, resolved)
+            completion = self._complete_spec(unit, resolved)
             recovery = recovery_policy(unit, resolved)
-            inputs = None if completion is None else self._inputs(unit, completion.spec)
+            inputs = None if completion is None else self._inputs_of(unit, completion.spec)
         except NylError as error:
             return error
         if completion is None or inputs is None:
@@ -762,9 +776,10 @@ class Resolver:
         """Return the receipt of each of a unit's producers, or why the unit cannot read it."""
         found: dict[UnitAddress, ProducerReceipt | Unavailable] = {}
         for need in sorted(unit.needs):
-            found[UnitAddress(need)] = self._own_producer(need)
+            found[UnitAddress(need)] = self._producer_in_environment(need)
         for address in sorted(unit.foreign, key=str):
-            found[address] = _with_warning(self.ledger.snapshot.environment, unit, address, self._foreign(address))
+            foreign = self._foreign_producer(address)
+            found[address] = _with_fix_as_warning(self.ledger.snapshot.environment, unit, address, foreign)
         for address in {requirement.producer for requirement in unit.requirements}:
             found[address] = self._attested_producer(unit, address, found[address])
         for address in unit.rendered.inferred:
@@ -777,12 +792,13 @@ class Resolver:
 
     def _will_deploy(self, address: UnitAddress, producer: Unavailable) -> bool:
         """Return whether this command is meant to make a producer current."""
-        selected = self._rules.selected
+        selected_units = self._rules.selected
         if address.environment is not None:
-            return producer.is_selected and selected is None
-        if self.resolutions[address.unit].status is DecisionStatus.HELD or address.unit in self._source.former_units:
+            return producer.is_selected and selected_units is None
+        is_held = self.resolutions[address.unit].status is DecisionStatus.HELD
+        if is_held or address.unit in self._source.former_units:
             return False
-        return selected is None or address.unit in selected
+        return selected_units is None or address.unit in selected_units
 
     def _attested_producer(
         self, unit: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
@@ -798,7 +814,7 @@ class Resolver:
             return Unavailable.until_run(address.unit, "must repeat its test first")
         return attested
 
-    def _own_producer(self, name: str) -> ProducerReceipt | Unavailable:
+    def _producer_in_environment(self, name: str) -> ProducerReceipt | Unavailable:
         """Return the receipt of a unit in this environment, or why its consumers cannot read it."""
         resolution = self.resolutions[name]
         if resolution.moved is not None:
@@ -826,8 +842,8 @@ def _unreadable(name: str, decision: Decision) -> Unavailable:
     repeats_execution = decision.drifted or decision.repaired or decision.forced
     if decision.status is DecisionStatus.READY and repeats_execution:
         return Unavailable.until_run(name, "must run again first")
-    if decision.status in _OBSTACLES:
-        return Unavailable(Sentence(f"{name} ", _OBSTACLES[decision.status]))
+    if decision.status in _WHY_UNREADABLE:
+        return Unavailable(Sentence(f"{name} ", _WHY_UNREADABLE[decision.status]))
     if decision.status is DecisionStatus.BLOCKED:
         return Unavailable.until_run(name, "is blocked")
     return Unavailable.until_run(name, "has no current receipt")
@@ -838,7 +854,7 @@ def _unavailable(producers: _Producers) -> list[Unavailable]:
 
 
 def _has_unmet_attestation(producer: Unavailable) -> bool:
-    # Warnings have two origins: `_with_warning` builds one from `fix`, and `_require_attestations` leaves `fix` empty.
+    # Only two functions add warnings. `_require_attestations` leaves `fix` empty, and `_with_fix_as_warning` needs it.
     return bool(producer.warnings) and not producer.fix
 
 
@@ -868,7 +884,7 @@ def _size_error(unit: CheckedUnit, resolved_spec: Mapping[str, Any] | None) -> N
     )
 
 
-def _with_warning(
+def _with_fix_as_warning(
     environment: str, consumer: CheckedUnit, address: UnitAddress, producer: ProducerReceipt | Unavailable
 ) -> ProducerReceipt | Unavailable:
     """Add the warning that tells a blocked consumer how to make its producer readable."""
