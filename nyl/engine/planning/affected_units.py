@@ -51,11 +51,11 @@ def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress
             prepared = invocation.prepare(name)
         except NylError:
             continue  # its plan reports the error
-        required = required_producers(prepared)
-        producers |= required
+        producers_by_unit = required_producers(prepared)
+        producers |= producers_by_unit
         changed.update(UnitAddress(unit, name) for unit in _changed_units(invocation, prepared, base))
         if _may_have_state(invocation, prepared):
-            with_state.update(required)
+            with_state.update(producers_by_unit.keys())
     return frozenset(producers.keys() - units_to_plan(producers, changed, always=with_state))
 
 
@@ -73,8 +73,8 @@ def units_to_plan(producers: _Producers, changed: Set[UnitAddress], always: Set[
     """Return the `changed` units, their consumers, those that are `always` planned, and the producers of all these."""
     planned = set(changed)
     # The units are in dependency order, so one pass finds the indirect consumers, and one in reverse the producers.
-    for unit, needed in producers.items():
-        if not planned.isdisjoint(needed):
+    for unit, required in producers.items():
+        if any(producer in planned for producer in required):
             planned.add(unit)
     planned |= always
     for unit in reversed(list(producers)):

@@ -51,9 +51,9 @@ class _BaseWarnings:
 
     def marked(self, diagnostics: Iterable[Diagnostic]) -> tuple[Diagnostic, ...]:
         """Set `on_base` for each warning among the diagnostics."""
-        return tuple(map(self._marked, diagnostics))
+        return tuple(map(self._with_on_base, diagnostics))
 
-    def _marked(self, problem: Diagnostic) -> Diagnostic:
+    def _with_on_base(self, problem: Diagnostic) -> Diagnostic:
         if problem.severity is not Severity.WARNING:
             return problem
         with suppress(NylError):  # A warning that cannot be compared counts as the pull request's own.
@@ -88,12 +88,14 @@ class _BaseWarnings:
                 return False
             case Code.ENVIRONMENT_UNKNOWN:
                 return name not in workspace.project_at(base).environments
-        prepared = self._environment_at_base(name)
+        return self._is_among_base_warnings(warning, name)
+
+    def _is_among_base_warnings(self, warning: Diagnostic, environment: str) -> bool:
+        prepared = self._environment_at_base(environment)
         if prepared is None:
             return False
-        # Look for any other warning among all those of the base. `notices`, such as one about an untracked input file,
-        # need no state, so they come first.
-        return _is_among(warning, prepared.notices) or _is_among(warning, self._state_warnings(name))
+        # `notices`, such as one about an untracked input file, need no state, so they come first.
+        return _is_among(warning, prepared.notices) or _is_among(warning, self._state_warnings(environment))
 
     def _find_environment_at_base(self, environment: str) -> PreparedEnvironment | None:
         """Return an environment as the base branch deploys it, or None if it is missing, invalid or was not planned."""

@@ -124,9 +124,9 @@ class _Comparison:
         }
         # Each `_find_x` is called through its cache, `_x`.
         self._origin = cache(self._find_origin)
-        self._common_origin = cache(self._find_common_origin)
+        self._environment_origin = cache(self._find_environment_origin)
         self._sides = cache(self._find_sides)
-        self._rotated = cache(self._find_rotated)
+        self._units_with_new_secrets = cache(self._find_units_with_new_secrets)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
         """Set `on_base` and `is_uncompared` for an environment's units, and its `base_source`."""
@@ -134,7 +134,7 @@ class _Comparison:
         if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
         name = section.environment
-        compares_each_unit = self._common_origin(name) is None
+        compares_each_unit = self._environment_origin(name) is None
         if compares_each_unit:
             section = replace(section, base_source=self._sides(name).old.source.commit)
         units = []
@@ -148,12 +148,12 @@ class _Comparison:
     def _find_origin(self, address: UnitAddress) -> _Origin:
         """Compare a unit's declaration and files, then its producers, and last its fingerprint, which is slow."""
         environment = str(address.environment)
-        if common := self._common_origin(environment):
-            return common
+        if origin := self._environment_origin(environment):
+            return origin
         old, new = self._sides(environment)
         row = self._rows_with_work[address]
         is_edited = unit_inputs(old, row.unit) != unit_inputs(new, row.unit)
-        if is_edited or row.unit in self._rotated(environment):
+        if is_edited or row.unit in self._units_with_new_secrets(environment):
             return _Origin.PULL_REQUEST
         # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
         if row.unit not in new.units or row.verdict is Action.TEARDOWN:
@@ -162,11 +162,11 @@ class _Comparison:
         if _Origin.PULL_REQUEST in producer_origins:
             return _Origin.PULL_REQUEST
         fingerprint_origin = self._fingerprint_origin(old, new, row)
-        if fingerprint_origin is _Origin.BASE and _Origin.UNKNOWN in producer_origins:
-            return _Origin.UNKNOWN
-        return fingerprint_origin
+        if fingerprint_origin is not _Origin.BASE:
+            return fingerprint_origin
+        return _Origin.UNKNOWN if _Origin.UNKNOWN in producer_origins else _Origin.BASE
 
-    def _find_common_origin(self, environment: str) -> _Origin | None:
+    def _find_environment_origin(self, environment: str) -> _Origin | None:
         """Return the origin of all work in an environment, or None if its units can be compared one by one."""
         try:
             origin = self._compare_environment(environment)
@@ -188,14 +188,15 @@ class _Comparison:
         if before is None or before.state != after.state:
             return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
         # `source` is the setting that selects the commit to deploy: a branch, a pin or a promotion.
-        if before.source == after.source:
-            follows_branch = commit == proposed_commit(workspace)
-            if not follows_branch and not self._rotated(environment):
-                return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
-        elif before.source.promotion_path:
-            trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
-            return _Origin.UNKNOWN
-        return None  # It follows the branch, has a new `source`, or is pinned and has new secrets.
+        if before.source != after.source:
+            if before.source.promotion_path:
+                trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
+                return _Origin.UNKNOWN
+            return None
+        follows_branch = commit == proposed_commit(workspace)
+        if follows_branch or self._units_with_new_secrets(environment):
+            return None
+        return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
 
     def _find_sides(self, environment: str) -> _Sides:
         commit = str(self._planned_commits[environment])
@@ -205,28 +206,28 @@ class _Comparison:
     def _base_commit(self, environment: str, planned: str) -> str:
         """Return the commit that the base branch deploys to an environment, instead of the `planned` one."""
         workspace = self._workspace
-        before = workspace.project_at(self._base).environments[environment].source
-        if before != workspace.worktree.environments[environment].source:
+        old_source = workspace.project_at(self._base).environments[environment].source
+        if old_source != workspace.worktree.environments[environment].source:
             # The pull request edits `source`, so resolve the setting that the base has.
-            return SourceRemote(workspace).revision(before.commit or before.revision or self._base)
+            return SourceRemote(workspace).revision(old_source.commit or old_source.revision or self._base)
         if planned == proposed_commit(workspace):
             return self._base  # The environment follows the branch.
         return planned  # The environment is pinned, and only its secrets differ.
 
-    def _find_rotated(self, environment: str) -> set[str]:
+    def _find_units_with_new_secrets(self, environment: str) -> set[str]:
         """Return the units that run because the pull request changes their secrets, or sets `secrets.redeploy`."""
         workspace = self._workspace
         if environment in self._stateless:  # no receipt shows the rotation
             prepared = self._prepare(environment, str(self._planned_commits[environment]))
             return units_with_changed_secrets(workspace, prepared, self._base)
         with_work = (row for address, row in self._rows_with_work.items() if address.environment == environment)
-        rows = [row for row in with_work if row.rotated_secrets]
-        if not rows:
+        redeployed = [row for row in with_work if row.rotated_secrets]
+        if not redeployed:
             return set()
         if not workspace.config_at(self._base).secrets.redeploy:
-            return {row.unit for row in rows}  # The pull request enables the setting for which they run.
+            return {row.unit for row in redeployed}  # The pull request enables the setting for which they run.
         changed = changed_secrets(workspace, environment, self._base)
-        return {row.unit for row in rows if changed.intersection(row.rotated_secrets)}
+        return {row.unit for row in redeployed if changed.intersection(row.rotated_secrets)}
 
     def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
         """Yield the producers whose work contributes to a unit's plan."""

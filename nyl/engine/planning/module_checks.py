@@ -45,7 +45,7 @@ class ModuleChecks:
         """`inputs_may_change` returns whether a producer or a promotion may change a unit's plan before it runs."""
         self._survey = survey
         self._inputs_may_change = inputs_may_change
-        self._mocked: set[str] = set()
+        self._needing_mocks: set[str] = set()
 
     def note_mocks(self, unit: CheckedUnit, planned: Planned) -> None:
         """Remember if a plan needs Terragrunt's mocks, although no producer will add the missing output."""
@@ -54,7 +54,7 @@ class ModuleChecks:
         # Until nyl deploys the environment, the team's own Terragrunt may apply a mock on purpose.
         is_deployed = bool(self._survey.snapshot.observed)
         if uses_mocks and is_deployed and not self._inputs_may_change(unit):
-            self._mocked.add(unit.name)
+            self._needing_mocks.add(unit.name)
 
     def without_usable_plan(
         self, rows: Iterable[UnitReport], failures: Mapping[str, Failed]
@@ -64,9 +64,9 @@ class ModuleChecks:
         for row in rows:
             # `may_run` marks a unit that waits only for producers which the same reconcile runs.
             lacks_provisional_plan = row.may_run and row.plan_error is not None
-            if row.unit in self._mocked:
+            if row.unit in self._needing_mocks:
                 unplanned[row.unit] = _NEEDS_MOCKS
-            elif lacks_provisional_plan or self._is_blocked_module(row):
+            elif lacks_provisional_plan or self._is_blocked_terraform(row):
                 unplanned[row.unit] = failures.get(row.unit)
         return unplanned
 
@@ -95,7 +95,7 @@ class ModuleChecks:
         results = yield from executor.in_parallel(task_of, to_validate)
         return errors | {name: error for name, error in results.items() if error is not None}
 
-    def _is_blocked_module(self, row: UnitReport) -> bool:
+    def _is_blocked_terraform(self, row: UnitReport) -> bool:
         """Return whether a pull request's Terraform unit is held, or blocked by more than its producers' runs.
 
         Such a unit gets no provisional plan. It may await a promotion, for example.
@@ -146,8 +146,10 @@ def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
     incomplete = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
     # These are the fields that accept references, such as `/variables` and `/env/values`.
     for field in incomplete.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
-        is_one_reference = field in unresolved
-        entries = {} if is_one_reference else pointers.get(spec, field)
+        if field in unresolved:
+            spec = pointers.replace(spec, field, {})
+            continue
+        entries = pointers.get(spec, field)
         known = {name: value for name, value in entries.items() if pointers.join(field, name) not in incomplete}
         spec = pointers.replace(spec, field, known)
     return spec

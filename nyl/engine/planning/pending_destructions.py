@@ -66,13 +66,14 @@ def shared_destructions(
     # Only a waiting change without an exact match can match by type.
     unmatched = {_type_and_action(change) for change in waiting.difference(proposed)}
     masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
-    shared = []
-    for change in lost_resources(proposed):
-        type_and_action = _type_and_action(change)
-        may_have_other_address = change.address in moved or MASK in change.address or type_and_action in masked_at_base
-        if change in waiting or (may_have_other_address and type_and_action in unmatched):
-            shared.append(change)
-    return tuple(shared)
+
+    def matches_by_type(change: ResourceChange) -> bool:
+        if _type_and_action(change) not in unmatched:
+            return False
+        is_masked = MASK in change.address or _type_and_action(change) in masked_at_base
+        return is_masked or change.address in moved
+
+    return tuple(change for change in lost_resources(proposed) if change in waiting or matches_by_type(change))
 
 
 def _type_and_action(change: ResourceChange) -> tuple[str, ResourceAction]:
@@ -93,20 +94,21 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
     """Return the base's plan for each unit that loses data, by its address in the pull request. Raises NylError."""
     workspace = invocation.workspace
     at_base = {}
-    old_addresses = {}
+    address_at_base = {}
     for section in sections:
         name = section.environment
         old = prepare_at_commit(workspace, invocation.sources, name, str(section.base_source))
         at_base[name] = old
         # The base's plan would get the pull request's secrets, and appear to cause their effect.
-        plannable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
+        comparable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
         for row in filter(_has_own_data_loss, section.units):
-            if row.unit in plannable:
-                old_addresses[UnitAddress(row.unit, name)] = UnitAddress(row.unit, name)
-            elif row.moved_from is not None and row.moved_from in plannable:
-                old_addresses[UnitAddress(row.unit, name)] = UnitAddress(row.moved_from, name)
-    plans = _plan_with_producers(invocation, at_base, set(old_addresses.values()))
-    return {new: plans[old] for new, old in old_addresses.items() if old in plans}
+            address = UnitAddress(row.unit, name)
+            if row.unit in comparable:
+                address_at_base[address] = address
+            elif row.moved_from is not None and row.moved_from in comparable:
+                address_at_base[address] = UnitAddress(row.moved_from, name)
+    plans = _plan_with_producers(invocation, at_base, set(address_at_base.values()))
+    return {address: plans[former] for address, former in address_at_base.items() if former in plans}
 
 
 def _plan_with_producers(
@@ -116,11 +118,14 @@ def _plan_with_producers(
     producers: dict[UnitAddress, Set[UnitAddress]] = {}
     for prepared in at_base.values():
         producers |= required_producers(prepared)
-    planned = units_to_plan(producers, changed=frozenset(), always=units)
-    named = {name: frozenset(each.unit for each in planned if each.environment == name) for name in at_base}
-    invocation = _invocation_for(invocation, [at_base[name] for name in at_base if named[name]])
+    to_plan = units_to_plan(producers, changed=frozenset(), always=units)
+    units_by_environment = {
+        name: frozenset(each.unit for each in to_plan if each.environment == name) for name in at_base
+    }
+    base_invocation = _invocation_for(invocation, [at_base[name] for name in at_base if units_by_environment[name]])
     # `preview` also makes provisional plans for the units that wait for a producer.
-    planner = Planner(invocation, PlanRequest(Selection(invocation.order), preview=True), named)
+    request = PlanRequest(Selection(base_invocation.order), preview=True)
+    planner = Planner(base_invocation, request, named=units_by_environment)
     plans = {}
     for section in planner.sections():
         for row in section.units:
@@ -149,13 +154,13 @@ def _marked(invocation: Invocation, section: EnvironmentReport, plans: _Plans) -
 
 
 def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitReport, plans: _Plans) -> UnitReport:
-    old = plans.get(UnitAddress(row.unit, section.environment))
-    if old is None or not old.resources:
+    base_row = plans.get(UnitAddress(row.unit, section.environment))
+    if base_row is None or not base_row.resources:
         return row
-    shared = shared_destructions(_resources_after_merge(invocation, section, row), old.resources)
+    shared = shared_destructions(_resources_after_merge(invocation, section, row), base_row.resources)
     if not shared:
         return row
-    pending = PendingDestructions(shared, str(section.base_source), section.observed, old.execution_key)
+    pending = PendingDestructions(shared, str(section.base_source), section.observed, base_row.execution_key)
     return replace(row, pending=pending)
 
 

@@ -58,7 +58,7 @@ class UnitChanges:
         self._base = base
         self._commit = commit
         self._sides = cache(self._find_sides)
-        self._edited = cache(self._find_edited)
+        self._edited_units = cache(self._find_edited_units)
         self._fingerprint_may_differ = cache(self._find_fingerprint_may_differ)
 
     def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
@@ -68,7 +68,7 @@ class UnitChanges:
         the merge may run. Raises NylError.
         """
         old, new = self._sides(environment)
-        units = self._edited(environment) | units_with_changed_secrets(self._workspace, new, self._base)
+        reached = self._edited_units(environment) | units_with_changed_secrets(self._workspace, new, self._base)
 
         @cache
         def reached_in(other_environment: str) -> set[str]:
@@ -76,26 +76,26 @@ class UnitChanges:
 
         def is_reached(producer: UnitAddress) -> bool:
             if producer.environment is None:
-                return producer.unit in units
+                return producer.unit in reached
             return producer in running and producer.unit in reached_in(producer.environment)
 
         for name in new.order:
-            if name in units:
+            if name in reached:
                 continue
             is_consumer = any(map(is_reached, new.units[name].required))
             if is_consumer or self._fingerprint_may_differ(environment, name):
-                units.add(name)
+                reached.add(name)
         if old is not None:
             # If its rename has not been promoted, the environment still has a unit under an earlier name.
-            for name in units & old.units.keys():
-                units.update(old.units[name].rendered.former_names)
-        return units
+            for name in reached & old.units.keys():
+                reached.update(old.units[name].rendered.former_names)
+        return reached
 
     def changed_only_in(self, environment: str, others: Sequence[str]) -> list[str]:
         """Return the units with an edit in an environment that none of the `others` has. Raises NylError."""
         _, new = self._sides(environment)
         changed = []
-        for name in sorted(self._edited(environment).union(new.units)):
+        for name in sorted(self._edited_units(environment).union(new.units)):
             edits = self._edits(environment, name)
             if not (edits.declared or edits.rendered):
                 continue
@@ -110,7 +110,7 @@ class UnitChanges:
         sizes. This runs no fingerprint command, which may need the environment's credentials.
         """
         old, new = self._sides(environment)
-        is_edited = name in self._edited(environment)
+        is_edited = name in self._edited_units(environment)
         if name not in new.units:
             return UnitEdits({"removed"}) if is_edited else UnitEdits()
         if old is None or name not in old.units:
@@ -118,7 +118,8 @@ class UnitChanges:
         declared = set[Hashable]()
         if is_edited:
             declared = self._declared_edits(old, new, name)
-        if not (_is_publication(old.units[name]) and _is_publication(new.units[name])):
+        has_manifests = _is_publication(old.units[name]) and _is_publication(new.units[name])
+        if not has_manifests:
             return UnitEdits(declared)
         try:
             return UnitEdits(declared, self._manifest_edits(old, new, name))
@@ -184,7 +185,7 @@ class UnitChanges:
             return None, new
         return prepare_at_commit(workspace, sources, name, self._base), new
 
-    def _find_edited(self, environment: str) -> set[str]:
+    def _find_edited_units(self, environment: str) -> set[str]:
         """Return the units that are added or removed, or have other files or another spec."""
         old, new = self._sides(environment)
         if old is None:
@@ -200,23 +201,26 @@ class UnitChanges:
         old, new = self._sides(environment)
         if old is None or not new.has_fingerprint(name):
             return False
-        unit = new.units[name]
-        known: Mapping[str, Any] = {}
         try:
-            if unit.references or unit.promotions:
-                snapshot = self._invocation.states.store(new.environment).read(cached=True)
-                if name not in snapshot.desired:
-                    return False  # Nothing is deployed that could change, and there are no values to plan with.
-                known = _deployed_values(unit, snapshot)
-            values = _with_placeholders(unit, known)
-            uses_placeholder = values != known
-            if uses_placeholder and not _is_publication(unit):
-                return True  # Given a placeholder, its `fingerprint` command could read other files than in a run.
-            before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
+            return self._fingerprint_differs(old, new, name)
         except NotInitialized:
             return False  # The environment has no state, so nothing is deployed either.
         except NylError:
             return True
+
+    def _fingerprint_differs(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> bool:
+        unit = new.units[name]
+        deployed: Mapping[str, Any] = {}
+        if unit.references or unit.promotions:
+            snapshot = self._invocation.states.store(new.environment).read(cached=True)
+            if name not in snapshot.desired:
+                return False  # Nothing is deployed that could change, and there are no values to plan with.
+            deployed = _deployed_values(unit, snapshot)
+        values = _with_placeholders(unit, deployed)
+        uses_placeholder = values != deployed
+        if uses_placeholder and not _is_publication(unit):
+            return True  # Given a placeholder, its `fingerprint` command could read other files than in a run.
+        before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
         return before != after
 
 
@@ -225,12 +229,12 @@ def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -
     commit = proposed_commit(workspace)
     if commit is None:
         return report
-    in_report = {section.environment for section in report.environments if section.source == commit}
+    planned_at_commit = {section.environment for section in report.environments if section.source == commit}
     invocation = Invocation.unrendered(workspace)
     changes = UnitChanges(invocation, base, commit)
     warnings = []
     with closing(invocation.sources):
-        for promotion_path, planned_stages in _undecided_paths(workspace.worktree, in_report):
+        for promotion_path, planned_stages in _paths_without_setting(workspace.worktree, planned_at_commit):
             with suppress(NylError):  # `nyl validate` reports an invalid project, and the base may have none.
                 if not SourceRemote(workspace).has_commit(base):
                     break
@@ -239,7 +243,7 @@ def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -
     return replace(report, diagnostics=(*report.diagnostics, *warnings))
 
 
-def _undecided_paths(project: Project, in_report: Container[str]) -> Iterator[tuple[PromotionPath, list[str]]]:
+def _paths_without_setting(project: Project, in_report: Container[str]) -> Iterator[tuple[PromotionPath, list[str]]]:
     """Yield each PromotionPath that omits `planPullRequests`, with the earlier stages that pull requests plan."""
 
     def is_planned_for_pull_requests(stage: Environment) -> bool:

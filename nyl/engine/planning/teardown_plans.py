@@ -98,11 +98,12 @@ def _plan_environment(
     ledger = load_ledger(store, snapshot, units={}, now=workspace.clock.now())
     recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
-    lifecycle = _add_request(invocation, environment, ledger, recorded_units, named, permissions)
+    lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
     # A teardown by name proceeds despite `deletionPolicy: Retain` and declared consumers, with a warning.
-    forced_warnings = tuple(request_warnings(ledger, named or frozenset()))
+    override_warnings = tuple(request_warnings(ledger, named or frozenset()))
     # This decides on each teardown without starting it, and stores the decisions that `deletions` then returns.
-    lifecycle.agenda(ledger, named).preview()
+    teardowns = lifecycle.agenda(ledger, only=named)
+    teardowns.preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 
@@ -113,7 +114,7 @@ def _plan_environment(
     if recorded_units.source_commit:
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
-    # A teardown that cannot start destroys nothing, so its entry in `forced_warnings` is dropped.
+    # A teardown that cannot start destroys nothing, so its entry in `override_warnings` is dropped.
     denied_by_policy = [row.unit for row in rows if plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(
@@ -122,13 +123,13 @@ def _plan_environment(
         source=lifecycle.facts.source_commit or None,
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
-        diagnostics=(*without_refused(forced_warnings, cannot_start), *wait_warnings, *plans.diagnostics),
+        diagnostics=(*without_refused(override_warnings, cannot_start), *wait_warnings, *plans.diagnostics),
         exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, rows)) else (),
         redeploy=redeploy_command(environment, snapshot),
     )
 
 
-def _add_request(
+def _request_in_memory(
     invocation: Invocation,
     environment: Environment,
     ledger: Ledger,
@@ -144,8 +145,8 @@ def _add_request(
     else:
         intent = TeardownIntent(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
     last_run = ledger.snapshot.environment_record
-    deployed = Source(last_run.source_commit if last_run else "")
-    facts = RunFacts.dry_run(environment.name, deployed, ledger.snapshot.desired_commit)
+    deployed_source = Source(last_run.source_commit if last_run else "")
+    facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
     units = requested_units(ledger, named)
     # The source may protect a unit although the state does not, with a Terragrunt exclusion or a newer Retain.
