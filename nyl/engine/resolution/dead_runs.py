@@ -1,14 +1,15 @@
 """Find the results that dead runs left behind, and hand them to the next run.
 
 Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
-next run must import it or would deploy `db` again. That takes two steps:
+next run must import it or would deploy `db` again.
 
-1. A run that could not reach the remote has written its results to the clone and to a file, as a *saved run*.
-   `restore_saved_runs` pushes the clone's copies to their run refs, and `restore_run` a file's.
-2. `load_ledger` creates the next run's *ledger*: the state that it read, with newer results on top. The results of
-   dead runs wait in `ledger.takeover` until `ledger.settle` imports them, unit by unit.
+`load_ledger` creates that next run's *ledger*: the state that the run read, with newer results on top. The results of
+dead runs wait in `ledger.takeover` until `ledger.settle` imports them, unit by unit. The functions from
+`importable_runs` to `imported_state` only find out whether there is something to import.
 
-The other public functions are for commands that only need to know whether there is something to import.
+The second half of the module handles an outage. A run that cannot reach the remote writes a copy of its run ref, a
+*saved run*, to the clone and to a file. Before it can be imported, the copy must be pushed to the run ref.
+`restore_saved_runs` pushes the copies in the clone, and `restore_run` a copy from a file.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -60,8 +61,8 @@ def load_ledger(
 ) -> Ledger:
     """Return a ledger with the results of dead runs, and with the renames that `units` declare in `movedFrom`.
 
-    `history` finds further renames in the source's history. The resolver imports the results that must be compared
-    with a unit's current execution key; all others are imported here.
+    `history` finds further renames in the source's history. Results that must be compared with a unit's current
+    execution key stay in `ledger.takeover`, because only the resolver computes that key. All others are imported here.
 
     Raises NYL-RUN-FOREIGN for a dead run of another state, and NYL-MOVE-INVALID. With `skips_invalid_renames`, an
     invalid rename causes all renames to be ignored instead.
@@ -79,12 +80,12 @@ def load_ledger(
         renames = {}
     empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
     ledger = empty_ledger.overlay(snapshot)  # This applies the renames to the snapshot.
-    # A dead run may have received holds that it did not record.
+    # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
 
-    # The runs still have the names from before these renames.
+    # The runs use the state's unit names, so they need the same renames.
     renaming = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
     superseded_units: dict[str, frozenset[str]] = {}
@@ -97,7 +98,7 @@ def load_ledger(
 
 
 def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
-    """Return the dead runs, oldest first, with each unit under the name that the state has for it."""
+    """Return the dead runs, oldest first. A unit that the state knows by another name gets the state's name."""
     dead = importable_runs(snapshot, now)
     # The results of another state's run describe other resources, and must not be imported.
     for ref in dead.values():
@@ -107,10 +108,10 @@ def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) ->
 
 
 def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) -> RunRef:
-    """If a run belongs to a removed preview of the same name, keep only its start records.
+    """Drop a run's results if its preview has since been removed and created again. Return any other run unchanged.
 
-    Its units then count as uncertain in the new preview: the removal may have deleted their resources, or the run may
-    have created them afterwards. Teardowns, and units that the new preview already records, are left out entirely.
+    Only the start records remain, so the units count as uncertain: the removal may have deleted their resources, or the
+    run may have created them afterwards. Teardowns, and units that the new preview already records, are left out.
     """
     if not predates(ref.record, snapshot.record):
         return ref
@@ -136,10 +137,10 @@ def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: Ru
 def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
     """Import the results of dead runs that will not be compared with a current execution key."""
     takeover = ledger.takeover
-    # These results count whatever the key is, such as those of teardowns and interrupted executions.
+    # The key does not matter for some results, such as those of teardowns and interrupted executions.
     for name in takeover.settled_at_once:
         ledger.settle(name, key=None)
-    # Of the rest, a unit has no key to compare if it is not among `units`, or has changed its kind.
+    # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
     for name in takeover.pending:
         unit = units.get(name)
         started_kind = takeover.kind_left(name)
@@ -168,13 +169,13 @@ def importable_runs(snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
 
 
 def interrupted_commit(snapshot: StateSnapshot, now: Instant) -> str | None:
-    """Return the source commit of the last dead reconcile, if it is more recent than the environment's record."""
+    """Return the source commit of the last dead reconcile, if it is more recent than the recorded deployment."""
     runs = interrupted_reconciles(snapshot, now)
     return runs[-1].source_commit if runs else None
 
 
 def interrupted_reconciles(snapshot: StateSnapshot, now: Instant) -> list[RunRecord]:
-    """Return the dead reconciles that are more recent than the environment's record, oldest first."""
+    """Return the dead reconciles that are more recent than the recorded deployment, oldest first."""
     dead = importable_runs(snapshot, now)
     reconciles = (dead[run] for run in sort_runs(dead) if dead[run].record.operation == "reconcile")
     return [ref.record for ref in reconciles if _is_newer_than_state(ref, snapshot)]
@@ -185,8 +186,8 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
     has_read_latest_state = record.read_observed == snapshot.observed_commit
     if has_read_latest_state:
         return True
-    # A rollback with --local and --source may have read an old state, if its clone was outdated. Its commit is still
-    # deployed until later runs have deployed all of its units again.
+    # An offline rollback (--local and --source) reads an old state if its clone is outdated. The rollback is in effect
+    # anyway, until later runs have deployed all of its units again.
     used_source_option = record.chosen_by is not None
     if record.local and used_source_option:
         return any(not has_later_receipt(snapshot.observed.get(unit), record.run) for unit in ref.desired)
@@ -195,24 +196,23 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
 
 
 def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
-    """Read a state that has no dead run to import, for a command that does other work before it writes.
+    """Read the state, and make sure that it lacks no results of a dead run. The lease is not kept.
 
-    `take` takes the lease. If there is a dead run, it waits until another command has imported it, or raises
-    NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
+    If a dead run is not imported yet, this calls `take` to request the lease. That request waits until another command
+    has imported the run, or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
     may_have_live_run = not availability.importable
     if availability.free or may_have_live_run:
         return snapshot
-    # The lease is taken only for that wait or error.
     session = take()
-    session.abandon()
+    session.abandon()  # This releases the lease.
     return store.read()
 
 
 def restore_saved_runs(store: StateStore, copies: "SavedRuns", identity: Identity) -> None:
-    """Push the clone's saved runs and delete their copies. Those of other states are skipped."""
+    """Push the clone's saved runs and delete them from the clone. Runs that belong to another state are skipped."""
     for saved in copies.load():
         snapshot = store.read()
         if _wrong_state_error(store, saved, snapshot) is not None:
@@ -258,7 +258,7 @@ def _is_of_other_state(store: StateStore, saved: "SavedRun", snapshot: StateSnap
 
 
 def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapshot, identity: Identity) -> bool:
-    """Push whatever the remote lacks, and return whether the run has ended."""
+    """Push a saved run, and return whether that run has ended."""
     store.check_project(snapshot)
     latest = _push_with_retries(store, saved.run, snapshot, identity)
     record = saved.run.record
@@ -296,13 +296,13 @@ def _push_with_retries(store: StateStore, saved: RunRef, snapshot: StateSnapshot
 
 
 def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
-    """Write the commits to push, and return their updates, or none if the saved run adds nothing.
+    """Write the commits to push, and return the ref updates. The list is empty if the saved run adds nothing.
 
     The first update is the run ref's. A second one releases the lease, if the run finished without releasing it.
     """
     run = saved.record.run
     remote_run = snapshot.runs.get(run)
-    # An import deletes the run ref, or marks it as recorded until it is deleted.
+    # The run was already imported if its ref is gone, or is marked as recorded and only awaits its deletion.
     if remote_run is None or run in recorded_runs(snapshot.lease, {run: remote_run.commit}):
         contents = _late_results(store, saved, snapshot)
     else:
@@ -331,9 +331,11 @@ def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, com
 
 
 def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> RunRef | None:
-    """Return the results that still matter after the run was imported without them, or None.
+    """For a run that was already imported, return a run ref with the saved results that the state needs, or None.
 
-    All others are dropped, so that an old file cannot bring back a unit that was removed since.
+    Suppose that the run finished `db`, but could not push the checkpoint. The import saw only the start record, and
+    made `db` uncertain, so that result is needed. Other results are dropped, so that an old file cannot bring back a
+    unit that was removed since.
     """
     run = saved.record.run
     read_commit = saved.record.read_observed
@@ -347,7 +349,8 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
         for unit, checkpoint in saved.checkpoints.items()
         if _is_result_needed(unit, saved, snapshot, has_changed=unit in changed_units)
     }
-    # The import of a late result for an uncertain unit keeps it as "evidence", which `nyl recover` can accept.
+    # Importing such a result stores it as "evidence", which `nyl recover` can accept. If all of them are stored
+    # already, there is nothing to push.
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
     if all(unit in evidence for unit in checkpoints):
         return None
@@ -357,10 +360,9 @@ def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> 
 
 
 def _is_result_needed(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
-    """Return whether the state still waits for a saved result, after an import that lacked it.
+    """Return whether the state needs a unit's saved result, which the import of its run did not have.
 
-    Such an import normally makes the unit uncertain. `has_changed` is whether its observed record differs from the one
-    that the saved run read.
+    `has_changed` is whether the unit's observed record differs from the record that the saved run read.
     """
     saved_result = saved.checkpoints[unit].observed
     start_record = saved.desired.get(unit)
@@ -372,14 +374,14 @@ def _is_result_needed(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_
         return False
     run = saved.record.run
     observed = snapshot.observed.get(unit)
-    # The record is as before the run, so an operator has cleared the condition to allow a retry, which has not run
-    # yet. Only a success with the inputs that are still desired matters then.
+    # The import made the unit uncertain. If its record is unchanged anyway, an operator has cleared that condition to
+    # allow a retry, which has not run yet. The result is then needed only if it is a success with the desired inputs.
     if not has_changed:
         return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
     if observed is None or observed.condition is None:
         return False
     condition = observed.condition
-    # A result that is already certain must not be overwritten.
+    # Only an uncertain result may be replaced.
     if condition.state is not ConditionState.UNCERTAIN:
         return False
     is_already_recorded = condition == saved_result.condition or _has_receipt_of(observed, run)
@@ -393,10 +395,11 @@ def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
 
 def _merged_with_remote(saved: RunRef, remote: RunRef) -> RunRef | None:
     """Combine a saved run with its run ref, which is not imported yet. Return None if the saved run adds nothing."""
-    # A finished run's copy is complete, except for lease breaks that were noted on the ref for its importer.
+    # A finished run's copy has all results. It only lacks any `nyl lease break` that was noted on the remote ref.
     if saved.record.state is RunState.FINISHED:
         return replace(saved, record=replace(saved.record, breaks=remote.record.breaks))
-    # The run may have continued after it saved this copy. A unit that ran again has a checkpoint from its first turn.
+    # The run may have continued after it saved this copy, so add only the results that the remote ref waits for.
+    # An executing unit that has a checkpoint there has started a second time, and the copy may have its first result.
     missing = {
         unit: checkpoint
         for unit, checkpoint in saved.checkpoints.items()

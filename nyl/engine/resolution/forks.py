@@ -1,12 +1,16 @@
-"""Find out what a source commit asks for when it lacks a *recorded* commit, one that nyl's state refers to.
+"""Decide what a hotfix or a rollback changes, by comparing its source commit with a commit in nyl's state.
 
 Suppose that `main` added a unit after a hotfix branched off. The hotfix lacks that unit, but did not remove it, so it
 must not tear it down. Likewise, it must not run its older version of a migration with `forwardOnly: true`, unless it
-changed that migration. Any other unit runs in the version that the source commit has.
+changed that migration. Any other unit runs as the source commit declares it.
 
-`Forks` answers such questions. It first relates the two commits: the source commit CONTAINS the recorded one, is OLDER
-(an ancestor, as in a rollback), has DIVERGED (as a hotfix has), or the history is UNKNOWN. A diverged commit asks only
-for the changes on its own side of the merge base.
+`Forks` answers such questions. It first relates the source commit to the *recorded* commit, which the state refers to:
+
+* CONTAINS: the source commit is or descends from the recorded commit, as in an ordinary deployment.
+* OLDER: it is an ancestor, as in a rollback.
+* DIVERGED: each commit has its own *side* of the history since their merge base, as with a hotfix. Only the changes on
+  the source's side count as intended.
+* UNKNOWN: the history is unavailable.
 
 The rest of the module builds one warning: a hotfix was deployed with --source (an *override*), and `main` replaces it
 without having merged it. `replaced_override` lists the units that lose the hotfix.
@@ -71,7 +75,8 @@ class Forks:
     def is_older(self, unit: str, recorded: str) -> bool | None:
         """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown.
 
-        Every ancestor counts as older, even if the unit is unchanged, as the rule for `forwardOnly` requires.
+        In a rollback, the answer is yes even for an unchanged unit, so that a unit with `forwardOnly: true` is skipped.
+        In a hotfix, it is yes unless the hotfix has changed the unit or has the recorded commit's changes to it.
         """
         fork = self._fork(recorded)
         if fork.relation is Relation.UNKNOWN:
@@ -94,15 +99,16 @@ class Forks:
         return keeps_unit(fork.relation, has_removed, is_forward_only=is_forward_only)
 
     def removes(self, document: DesiredUnit, spared_since: str) -> bool:
-        """Return whether the source commit removes a unit that an earlier run kept, as decided by `keeps`.
+        """Return whether the source commit removes a unit that an earlier run kept because of `keeps`.
 
-        It does if it contains the commit `spared_since`, or has diverged from it and removed the unit itself.
+        `spared_since` is the recorded commit that declared the unit. The source commit removes the unit if it contains
+        that commit, or if it has diverged and its own side removed the unit.
         """
         fork = self._fork(spared_since)
         return removes_spared_unit(fork.relation, partial(self._has_removed, document, fork.bases))
 
     def adds_again(self, former: FormerUnit) -> bool:
-        """Return whether the source, which declares a released or moved unit, added it again after its removal."""
+        """Return whether the source declares a released or moved unit because it added the unit again on purpose."""
         fork = self._fork(former.removed_at)
         if fork.relation is not Relation.DIVERGED:
             return fork.relation is Relation.CONTAINS
@@ -124,16 +130,16 @@ class Forks:
         return _Fork(Relation.UNKNOWN)
 
     def _compare_histories(self, source: str, recorded: str) -> _Fork:
-        """Relate two commits, first with local history and then by fetching. A worktree snapshot counts as its base."""
-        recorded = self._store.access.base_commit(recorded)
+        """Relate two commits. Only the first check is local; the others fetch the history that the clone lacks."""
+        recorded = self._store.access.base_commit(recorded)  # This replaces a worktree snapshot with its base.
         if is_known_ancestor(self._workspace.repository, recorded, source):
             return _Fork(Relation.CONTAINS)
 
         remote = SourceRemote(self._workspace).refs
         is_source_ancestor_of = partial(precedes, self._workspace.repository, remote, source, refs=())
         is_source_older = is_source_ancestor_of(recorded)
-        # A shallow clone may recognize a worktree snapshot only by fetching it with its files. This step comes after
-        # `precedes`, which has shown whether the commit has parents, so that no ordinary commit is fetched that way.
+        # A shallow clone may not have recognized a worktree snapshot above. The fetched history shows whether the
+        # commit has parents, so check again. In this order, only a parentless commit is fetched with its files.
         compared = self._store.access.base_commit(recorded, fetch=True)
         is_worktree_snapshot = compared != recorded
         if is_worktree_snapshot:
@@ -162,7 +168,7 @@ class Forks:
         return all(self._has_recorded_changes(unit, recorded, base) for base in bases)
 
     def _has_recorded_changes(self, unit: str, recorded: str, base: str) -> bool:
-        """Return whether the source repeats the recorded side's changes to a unit, as a squash merge does."""
+        """Return whether the source has the recorded side's changes to a unit, as after a squash merge."""
         versions = self._versions
         # The recorded commit may be a worktree snapshot that only the state repository has.
         if self._workspace.objects.resolve(recorded) is None:
@@ -173,7 +179,7 @@ class Forks:
         if not unit_and_producers:
             return False
         commits = (base, recorded, self._source_commit)
-        # Any file may be an input of such a unit, so the source must have all of the recorded side's changes.
+        # A unit with undeclared inputs, such as a `fingerprint` command, may read any file. Compare all files then.
         if any(versions.has_undeclared_inputs(each, recorded) for each in unit_and_producers):
             trees = [versions.whole_tree(commit) for commit in commits]
             return not missing_changes(*trees)
@@ -213,9 +219,9 @@ def undone_hotfix(
 ) -> tuple[Diagnostic, ...]:
     """Return the warning of `replaced_override`, unless the deployed override is a rollback rather than a hotfix.
 
-    Use it for a commit that is not deployed yet: that of a pull request, a promotion or a plan with --source.
+    Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
-    # A rollback pauses the environment. The pause has the commit that it restored, and the one that is deployed now.
+    # A rollback pauses the environment. The pause's `current_commit` is the restored commit until a hotfix replaces it.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:
@@ -247,7 +253,7 @@ def replaced_override(
         if desired is None:
             continue
         description = _going_back(prepared, desired, record.ownership)
-        # A unit that was last deployed from a merged commit has no change of the override to lose.
+        # If the source contains the commit that last deployed this unit, the unit has no hotfix to lose.
         if description and not is_merged(desired.source_commit):
             affected_units.append(description)
     if not affected_units:
@@ -309,11 +315,12 @@ def _was_deployed_with_source_option(prepared: PreparedEnvironment, store: State
     if snapshot.override is not None:
         return True
     if promotion is not None and record is not None:
-        # If the promoted commit was already applied, only --source can have replaced it since.
+        # The promoted commit was already deployed, but the state records another commit. Only --source can cause that.
         last_applied_promotion = record.applied_promotion_sequence or 0
         if promotion.sequence <= last_applied_promotion:
             return True
-    # The transition commit that recorded the deployment shows it too. This comes last, as a shallow clone may lack it.
+    # The message of the deployment's transition commit records --source. It is read last, because a shallow clone may
+    # lack that commit.
     record_path = f":(top,literal){access.paths.environment}"
     message = access.repository.git("log", "-1", "--format=%B", snapshot.desired_commit, "--", record_path).stdout
     return has_source_override(message.decode(errors="replace"))

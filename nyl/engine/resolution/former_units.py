@@ -1,15 +1,15 @@
-"""Handle *former units*: those that a later commit released or moved, but that the source commit still declares.
+"""Keep a hotfix or a rollback from running a removed unit as if it were new.
 
-Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares it again,
-and the state no longer has its receipt, so it would run as a new unit. Instead, it gets its receipt back from the
-state's history. A unit that was moved to another environment is skipped, and its consumers read it there.
+A *former unit* is one that a later commit released, or moved to another environment, but that the source commit still
+declares. Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares it
+again, and the state no longer has its receipt, so it would run a second time. `recall_former_units` therefore restores
+the receipt from the state's history. A moved unit is skipped instead, and its consumers read it in its new environment.
 
-A script that deploys something looks like a one-off script. If version 2 replaced it with a *newer unit*, a rollback
-that skips it leaves version 2 live. A rollback therefore reports each script that it skips.
+nyl cannot tell a one-off script from a script that deploys something. If version 2 replaced the script with a *newer
+unit*, a rollback that skips the script leaves version 2 live. `skipped_scripts` therefore reports each such script.
 
-`recall_former_units` is called before the units are resolved, and `skipped_scripts` for the report. Both use the run's
-*ledger*, the state that it read with its own changes on top. `Forks` compares the source commit's Git history with
-that of another commit, such as the one that removed a unit.
+Both functions use the run's *ledger*, the state that the run read with its own changes on top. `Forks` compares the
+source commit's Git history with that of another commit, such as the commit that removed a unit.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -44,10 +44,13 @@ def recall_former_units(
     foreign: ForeignProducers,
     reapplied: Collection[str],
 ) -> dict[str, Resolution]:
-    """Restore the released units' records in the ledger, and return the resolutions of the other former units.
+    """Prepare the former units that the source commit declares. Call this before the units are resolved.
 
-    Those were moved, or are blocked because their record cannot be read. For `skipped_scripts`, this also sets
-    `ledger.replacements`, which maps each script that a rollback brings back to the newer units.
+    A released unit gets its record back in the ledger, and is then resolved like any other unit. The result has the
+    final resolutions of the rest: moved units, and released units whose record cannot be read.
+
+    This also sets `ledger.replacements` for `skipped_scripts`. It maps each script that a rollback brings back to the
+    newer units that may have replaced it.
     """
     resolutions = {}
     newer_units = _newer_units(prepared, ledger)
@@ -67,15 +70,15 @@ def recall_former_units(
         if not is_hotfix:
             scripts_to_report.append(name)
     ledger.replacements = dict.fromkeys(scripts_to_report, newer_units)
-    # --reapply is how an operator runs such a unit as a new one.
+    # With --reapply, a unit that would be skipped or blocked here runs as a new unit.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
 
 def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is_run: bool) -> Iterator[Diagnostic]:
-    """Yield a diagnostic for each script that a rollback skips. In a run, it is an error if there are newer units.
+    """Yield a warning for each script that a rollback skips, or an error if `is_run` and there are newer units.
 
-    This includes scripts that are blocked or that --unit leaves out. Only this run can report them, because it stores
-    their restored receipts, which later runs cannot distinguish from ordinary ones.
+    Scripts that are blocked, or that --unit leaves out, are reported too. A later run could not report them, because
+    their restored receipts look like ordinary ones once this run has stored them.
     """
     environment = ledger.snapshot.environment
     for name, newer in sorted(ledger.replacements.items()):
@@ -106,7 +109,7 @@ def _has_run_or_will_run(ledger: Ledger, name: str, resolution: Resolution) -> b
 def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ...]:
     """Return the recorded units that the source commit lacks and that may have deployed something.
 
-    Those with `forwardOnly: true` are left out, because a rollback keeps them.
+    Units whose removal is already recorded are left out. So are units with `forwardOnly: true`, which a rollback keeps.
     """
     newer = []
     for name, document in sorted(ledger.recorded.items()):
@@ -120,18 +123,18 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
 def _removed_scripts_with_records(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, newer: Collection[str]
 ) -> Iterator[str]:
-    """Yield the scripts that a rollback brings back, and that still have their records.
+    """Yield the scripts that a rollback brings back, and that were removed but not released yet.
 
-    Suppose that version 2 replaces the script `job` with `newer`, and its run is cancelled after it has deployed
-    `newer`. `job` is not released, so a rollback to version 1 finds it current, and skips it like a restored script.
+    Suppose that version 2 replaces the script `job` with one of the `newer` units. Its run deploys that unit, but is
+    cancelled before it releases `job`. A rollback to version 1 then finds `job` current, and skips it.
     """
     record = ledger.snapshot.environment_record
     if record is None or not newer:
         return
     recorded = ledger.recorded
     newer_commits = {recorded[name].source_commit for name in newer}
-    # A removed script is normally missing from the stored ownership set. But if a newer unit comes from a dead run
-    # that this run imports, that set was written before the removal.
+    # `record.ownership` lists the units that the last recorded run declared, so it lacks a removed script. But if the
+    # run of version 2 died, the list is from before the removal, and any script may have been removed.
     imported_from_dead_runs = ledger.takeover.touched
     is_ownership_outdated = any(name in imported_from_dead_runs for name in newer)
     for name, unit in prepared.units.items():
@@ -141,7 +144,7 @@ def _removed_scripts_with_records(
         if name not in recorded or not unit.is_script:
             continue
         document = recorded[name]
-        # Removing a script releases it only if it has no teardown. A forward-only script has its own warning.
+        # A script with a teardown is never released. A script with `forwardOnly: true` has its own warning.
         if "teardown" in document.spec or is_forward_only(document.spec):
             continue
         if any(forks.rolls_back_removal(document, commit) for commit in newer_commits):
@@ -210,8 +213,8 @@ def _resolve_moved(
         return _blocked_without_record(environment, name, why)
     address, producer = found
     why = f"it was moved to {address.environment}"
-    # Skipping the unit would silently drop a hotfix's change to it. The source commit does not contain the move, so
-    # its version of the unit is older unless it has changed it. An unknown history (None) does not count as a change.
+    # If a hotfix has changed the unit, skipping the unit would silently drop that change. `is_older` returns False for
+    # such a hotfix, True for a rollback or an unchanged unit, and None if the history is unknown.
     is_changed_in_source = forks.is_older(name, former.removed_at) is False
     if is_changed_in_source:
         fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"

@@ -4,8 +4,8 @@ Suppose that `prod/app` reads an output of `shared/net`. `ForeignProducers` find
 `shared`, and returns its receipt or why `app` must wait. `prod` may deploy an older commit than `shared`, so the unit
 or its environment may since have been renamed, moved or removed. The lookup has these steps:
 
-1. `_present_environment_name` finds the present name of `shared`.
-2. `_find_in_state` finds the name under which its state stores `net`.
+1. `_present_environment_name` finds the name that `shared` has today.
+2. `_find_in_state` finds the name under which that environment's state stores `net`.
 3. If there is no such record, `_follow_move` looks in the environment that `net` was moved to. Failing that,
    `_was_removed` distinguishes a removed unit from one that is not deployed yet.
 4. `recorded_producer_receipt` decides whether the record's receipt may be read.
@@ -53,7 +53,7 @@ ArtifactReader = Callable[[str, str], Any]
 
 
 _ERRORS_BEFORE_STATE_MOVE = (Code.STATE_MISSING, Code.STATE_FOREIGN)
-"""The errors of a renamed environment before `nyl state move`."""
+"""The errors from reading a renamed environment's state before `nyl state move` has moved it."""
 
 _Obstacles = Mapping[str, str]
 """Unit -> why it is unavailable. Unlisted units are available."""
@@ -116,7 +116,7 @@ class Unavailable(Struct, frozen=True):
     is_lasting: bool = False
     """Whether no reconcile of the producer's environment, as it is declared now, makes it readable."""
     is_selected: bool = False
-    """Whether this invocation deploys or plans the producer's environment too, and found an obstacle to this unit."""
+    """Whether this command has deployed or planned the producer's environment first, and `reason` comes from that."""
 
     @classmethod
     def until_run(cls, producer: str, why: str) -> "Unavailable":
@@ -125,7 +125,10 @@ class Unavailable(Struct, frozen=True):
 
 
 class UpstreamOutcome(Struct, frozen=True):
-    """The outcome of an earlier environment in this invocation. `failure` applies to all its units."""
+    """The outcome of an environment that this command has already deployed or planned.
+
+    `obstacles` explains each unit that consumers cannot read. `failure` is set if the whole environment failed.
+    """
 
     obstacles: _Obstacles = {}
     failure: str | None = None
@@ -164,13 +167,13 @@ def recorded_producer_receipt(
         is_teardown_requested_or_started = is_permitted(desired)
         if is_teardown_requested_or_started:
             return Unavailable(f"{address} is being deleted")
-        # A later execution may have changed the resources that the receipt describes. A teardown's condition is
-        # ignored, because earlier releases also recorded one for a teardown that had not started.
+        # A failed or uncertain execution may have changed the resources that the receipt describes. The condition of a
+        # teardown is ignored, because earlier nyl releases recorded one even if the teardown had not started.
         condition = without_teardown_condition(observed).condition
         if condition is not None:
             return Unavailable(f"{address} is {condition.state}: {condition.reason}")
         # A consumer must not run with outputs that the producer's next execution replaces. That execution is due if
-        # the inputs have changed, or if an "attempt" has started since the receipt without succeeding.
+        # the inputs have changed, or if an execution has started since the receipt and not succeeded (an "attempt").
         awaits_change = desired.lifecycle is LifecycleState.ACTIVE and receipt.execution_key != desired.execution_key
         if awaits_change or has_attempt(desired, observed):
             return Unavailable(
@@ -190,10 +193,11 @@ def recorded_producer_receipt(
 
 
 def dependencies_of(unit: CheckedUnit, producers: Mapping[UnitAddress, ProducerReceipt | Unavailable]) -> Dependencies:
-    """Return the dependencies whose executions outdate a unit's tests, with the run IDs of those in other environments.
+    """Return the dependencies that make a unit's test results outdated when they run again.
 
-    *Inferred* dependencies are left out. The unit does not declare these, but nyl has found that it reads their
-    resources. Finding a new one, as after an upgrade, must not outdate a test. Its changes run the unit again anyway.
+    *Inferred* dependencies are left out: the unit does not declare them, but nyl has found that it reads their
+    resources. A nyl upgrade may find more of them, which must not make a test outdated. When an inferred dependency
+    changes, the unit runs again anyway.
     """
     inferred = unit.rendered.inferred
     runs: dict[str, str] = {}
@@ -212,7 +216,7 @@ class ForeignProducers(Struct, dict=True):
     preceding: Mapping[str, UpstreamOutcome]
     """The outcomes of the environments that come earlier in this invocation."""
     source: Source | None = None
-    """The consumer's source, in which the producers have the names that it uses. The default is HEAD."""
+    """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
     _read: dict[str, RecordedNames | NylError] = {}
     _rendered: dict[str, RenderedEnvironment | None] = {}
 
@@ -235,17 +239,17 @@ class ForeignProducers(Struct, dict=True):
 
     @cached_property
     def _source(self) -> Source:
-        """The consumer's source. Its `commit` has the files, and `tip` the history. They differ with --worktree."""
+        """The consumer's source. Use `commit` to read files, and `tip` for history. They differ with --worktree."""
         return self.source or Source(str(self.states.workspace.head))
 
     @cached_property
     def _environments_not_in_source(self) -> list[str]:
-        """The environments that the consumer's source lacks. It may know one of them by a former name."""
+        """The environments that are declared today, but not in the consumer's commit. They may be new or renamed."""
         known = self.states.workspace.partial_project_at(self._source.commit).declared
         return sorted(self.environments.keys() - known.keys())
 
     def _present_environment_name(self, address: UnitAddress) -> str:
-        """Return the current name of a producer's environment. If several have had that name, it means the oldest."""
+        """Return today's name of a producer's environment. If several were renamed from that name, take the oldest."""
         name = address.environment or ""
         renamed_states = []
         for other in self._environments_not_in_source:
@@ -260,14 +264,14 @@ class ForeignProducers(Struct, dict=True):
         return oldest.environment
 
     def _unknown_environment(self, address: UnitAddress) -> Unavailable:
-        """Explain an environment that no declaration and no readable state names."""
+        """Explain that a producer's environment is not declared, and that no readable state was renamed from it."""
         name = address.environment or ""
         fix = Clauses(f"deploy a commit that does not use {address}, or declare {name} again")
         for other in self._environments_not_in_source:
             error = self._recorded_state(other)
             if not isinstance(error, NylError):
                 continue
-            # The unreadable state may be that of the renamed environment, so the producer may well exist.
+            # `other` may be the renamed environment, in which case the producer exists but cannot be read now.
             if error.diagnostic.code not in _ERRORS_BEFORE_STATE_MOVE:
                 return _unreadable_state(other, error)
             move = command("state move", other, from_environment=name)
@@ -278,6 +282,7 @@ class ForeignProducers(Struct, dict=True):
         self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
+        # The state's records know the renames that are deployed. For other renames, read the declarations.
         name_via_records = recorded.find(address.unit, self._source)
         stored_name = name_via_records or self._name_via_moved_from(recorded, address.unit)
         document = recorded.state.desired.get(stored_name)
@@ -285,14 +290,14 @@ class ForeignProducers(Struct, dict=True):
             moved = self._follow_move(recorded, address.unit)
             if moved is not None:
                 return moved
-        # This invocation's outcome may list a renamed unit under either name.
+        # Check this command's outcome for the producer, which may list a renamed unit under either name.
         obstacle = outcome.obstacle(name_via_records or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
-            # A removed unit waits for its teardown, which says nothing about its receipt.
+            # The obstacle of a removed unit is only its pending teardown, so its receipt may still be readable.
             awaits_teardown = document is not None and self._has_left(document)
             if not awaits_teardown:
                 return Unavailable(obstacle, is_selected=True)
-        # Otherwise the consumer would be told to wait for a receipt that never comes.
+        # The consumer of a removed unit must not be told to wait, because no receipt will come.
         if document is None and self._was_removed(recorded, address.unit):
             return _removed(address, environment)
         return self._read_receipt(recorded, address, stored_name)
@@ -304,25 +309,28 @@ class ForeignProducers(Struct, dict=True):
             return unit
         declared = self._next_declared_units(state.environment)
         if unit not in declared:
-            # The consumer uses a name that the producer lists in `movedFrom`.
+            # The consumer may use the old name, as in `net` after a rename to `lan`.
             for new, declaration in declared.items():
                 if unit in declaration.former_names:
                     return new
             return unit
-        # The consumer uses the new name, but the producer's environment may not have applied the rename yet.
+        # The consumer uses the new name `lan`, but the state has `net` until the rename is deployed.
         all_names = {unit, *declared[unit].former_names}
         undeclared_records = {old: document for old, document in state.desired.items() if old not in declared}
         old_names = all_names & undeclared_records.keys()
         if old_names:
             return next(iter(old_names))
-        # After the revert of a rename, only the record still has both names.
+        # If a deployed rename was reverted, no `movedFrom` links the two names. The record's former names still do.
         for old, document in undeclared_records.items():
             if all_names.intersection(former_names(document)):
                 return old
         return unit
 
     def moved(self, former: FormerUnit) -> tuple[UnitAddress, ProducerReceipt | Unavailable] | None:
-        """Find a moved unit by its uid, because it may have been renamed or moved again."""
+        """Return a moved unit's present address and receipt, or None if no environment records the unit.
+
+        The unit may have been renamed or moved again, so every environment is searched for its uid.
+        """
         destination_first = sorted(self.environments, key=lambda name: name != former.moved_to)
         for environment in destination_first:
             recorded = self._recorded_state(environment)
@@ -343,7 +351,7 @@ class ForeignProducers(Struct, dict=True):
         for former in reversed(former_units(recorded.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
-            # If the consumer's commit contains the move, its old address no longer refers to the moved unit.
+            # A commit that contains the move cannot mean the moved unit by its old address.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
@@ -374,12 +382,12 @@ class ForeignProducers(Struct, dict=True):
     def _read_receipt(
         self, recorded: RecordedNames, address: UnitAddress, stored_name: str
     ) -> ProducerReceipt | Unavailable:
-        """Read the record with the name `stored_name`. If it is unreadable and waiting does not help, add the fix."""
+        """Return the receipt of the unit that the state calls `stored_name`, or why the consumer cannot read it."""
         state = recorded.state
         document = state.desired.get(stored_name)
         if document is not None and document.lifecycle is LifecycleState.DELETING:
             declared = recorded.declared_at(self._source.commit).get(address.unit)
-            # The unit changed its kind. The consumer wants the successor's outputs, not those of this record.
+            # If the consumer's commit declares another kind under this name, it means the unit that replaces this one.
             if declared is not None and not _has_kind(declared, document):
                 return Unavailable(f"{address} is being deleted")
         read_artifact = stored_artifact(self.states.store(self.environments[state.environment]))
@@ -417,7 +425,7 @@ class ForeignProducers(Struct, dict=True):
         return producer
 
     def _has_left(self, document: DesiredUnit) -> bool:
-        """Return whether a unit has left the ownership set, and its next reconcile will not restore it."""
+        """Return whether a unit is being deleted or is retained, and the next deployment does not declare it again."""
         if document.lifecycle not in (LifecycleState.DELETING, LifecycleState.RETAINED):
             return False
         next_deployment = self._next_deployment(document.unit.environment)
@@ -442,7 +450,7 @@ class ForeignProducers(Struct, dict=True):
         return None
 
     def _missing_value(self, reference: Reference, producer: ProducerReceipt) -> Unavailable | None:
-        """Explain a value that a receipt lacks, unless a pending change of the producer may provide it."""
+        """Explain a value that a receipt lacks. Return None if the producer's next deployment may provide it."""
         address = UnitAddress(producer.provenance.unit, producer.provenance.environment)
         environment = self._present_environment_name(address)
         recorded = self._recorded_state(environment)
@@ -490,7 +498,7 @@ def _without_receipt(address: UnitAddress) -> Unavailable:
 
 def _unreadable_state(environment: str, error: NylError) -> Unavailable:
     cause = error.diagnostic
-    # An uninitialized producer is the ordinary start of a project, and its own commands say what to do.
+    # A missing state is normal in a new project, and the commands for that environment already print the fix.
     fix = "" if cause.code is Code.STATE_MISSING else cause.fix
     return Unavailable(f"the state of {environment} could not be read: {cause.message}", fix=fix)
 

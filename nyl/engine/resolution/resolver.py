@@ -9,17 +9,17 @@ readable passes through four steps:
 
 1. `_evaluate` computes its execution key. This is slow if the unit has a *fingerprint*, a command whose output is part
    of the key, or if its driver *completes* the spec, for example by rendering manifests.
-2. `_compare_with_state` makes it ready if that key differs from its receipt's, if its last execution may be retried,
-   if a dependency with `rerun: true` has run since, or for a rotated secret. An execution that may not be retried stops
-   it, whatever the key.
-3. `_resolve_forward_only` skips it if it is *forward-only* (`forwardOnly: true`) and the source commit has an older
-   version. This keeps a rollback from running an old migration against a newer database.
+2. `_compare_with_state` makes the unit ready if that key differs from its receipt's. A retry, a rotated secret or a new
+   execution of a dependency with `rerun: true` also makes it ready. After a failure that nyl may not retry, the unit
+   stays stopped, whatever its key.
+3. `_resolve_forward_only` skips a *forward-only* unit (`forwardOnly: true`) if the source commit has an older version
+   of it. This keeps a rollback from running an old migration against a newer database.
 4. `_apply_run_rules` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated
    test. It makes the unit wait if the execution needs an approval.
 
-The records come from the *ledger*: the state that the run read, with its own results on top. Resolving changes it in
-three ways. It notes each unit's dependencies, clears a failure whose change was reverted, and calls `ledger.settle`,
-which imports the unit's result from a dead run. The import uses the unit's key to detect an outdated result.
+The records come from the *ledger*: the state that the run read, with the run's own results on top. Resolving a unit
+also changes the ledger. It notes the unit's dependencies, clears a failure whose change was reverted, and imports the
+unit's result from a dead run with `ledger.settle`. That call takes the unit's key to detect an outdated result.
 
 A plan cannot wait for `db`. It passes the expected output to `keyed` and `foresee`, which apply the same rules.
 """
@@ -128,7 +128,7 @@ class Resolution(Struct, frozen=True):
     references: Mapping[str, Any] = {}
     """The values of the unit's references, by pointer."""
     kept_commit: str | None = None
-    """For a forward-only unit that is skipped, the commit of its receipt. Its desired document stays too."""
+    """For a forward-only unit that is skipped, the commit of its receipt. The unit's record stays unchanged."""
     awaits_retry: bool = False
     """Whether a skipped unit has a failure that needs `nyl recover --retry` before it can run again."""
     retest: Retest | None = None
@@ -165,7 +165,7 @@ class SourceFacts(Struct, frozen=True):
     former_units: Mapping[str, Resolution] = {}
     """The resolutions of the units that a later commit released or moved, and that have no record here."""
     changes_record: Callable[[CheckedUnit, Resolution], bool] = lambda _unit, _resolution: True
-    """Returns whether a run would record a current unit again, at the source commit."""
+    """Returns whether a run would rewrite a current unit's record, which then refers to the source commit."""
 
 
 class KeyedInputs(Struct, frozen=True):
@@ -177,7 +177,7 @@ class KeyedInputs(Struct, frozen=True):
 
 
 class _Evaluation(Struct, frozen=True):
-    """A unit's execution key and what it was computed from. It has no key if a slow step was skipped."""
+    """A unit's execution key and its inputs. There is no key if the caller skips fingerprints or spec completion."""
 
     recovery: RecoveryPolicy
     key: str | None = None
@@ -300,8 +300,8 @@ class Resolver:
 
         For example, when `db` has succeeded, `web` may turn out to be current, which unblocks its consumers in turn.
 
-        Returns the new decisions, and an evaluation for each consumer that must run a fingerprint or complete its spec.
-        Run the evaluation on any thread, then advance that consumer.
+        Returns the new decisions, and a function for each unblocked consumer whose key is slow to compute. Such a
+        consumer is not resolved yet. Call its function on any thread, and then call `advance` for that consumer.
         """
         decisions: dict[str, Decision] = {}
         evaluations: dict[str, Callable[[], None]] = {}
@@ -332,32 +332,36 @@ class Resolver:
         receipts: Mapping[UnitAddress, Receipt],
         running: Container[UnitAddress] = (),
     ) -> KeyedInputs:
-        """Compute a unit's key, given its producers' receipts. In a plan, the `running` ones will get new receipts."""
+        """Compute a unit's execution key, and add to its inputs the run IDs of the producers that can rerun it.
+
+        `receipts` are the producers' receipts. In a plan, `running` has the producers that will get a new receipt.
+        """
         environment = self.ledger.snapshot.environment
         recorded = self.ledger.desired_of(unit.name)
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
 
-        # "Derived" dependencies come from the unit's files, such as Terragrunt's `dependency` blocks. Keys of earlier
-        # releases lack them. Such a key stays valid until they run again, so that an upgrade alone runs nothing.
+        # "Derived" dependencies come from the unit's files, such as Terragrunt's `dependency` blocks. Earlier nyl
+        # releases left them out of the key. So that an upgrade alone does not run the unit, `as_last_executed` also
+        # leaves them out, until one of those dependencies runs again.
         derived = (address.seen_from(environment) for address in unit.rendered.derived)
         derived_receipts = [receipts[address] for address in derived if address in receipts and address not in running]
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived_receipts)
 
-        # A dependency can run again with the same key, as for a drift repair. Its run ID is therefore stored with the
-        # inputs, outside the key, and `_decide` compares it with the one in the unit's receipt.
+        # A dependency with `rerun: true` can run again with the same key, as for a drift repair. `_decide` detects that
+        # by comparing the dependency's run ID, which is not part of the key, with the ID in this unit's receipt.
         inputs = with_dependency_runs(inputs, spec, lambda address: receipts.get(address.seen_from(environment)))
-        # This is the receipt's key if only unused files or `sensitive` marks differ.
+        # The unit keeps its receipt's key if only unused files, or the `sensitive` marks of its outputs, have changed.
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
-        # Run IDs are also stored for "followed" producers, whose resources the unit reads, as through a remote state.
+        # The unit also runs again after a "followed" producer, whose resources it reads, as through a remote state.
         followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
         inputs = with_followed_runs(inputs, key, receipt, followed)
         return KeyedInputs(key, spec, inputs)
 
     def foresee(self, unit: CheckedUnit, keyed: KeyedInputs, *, reruns: bool) -> Resolution:
-        """Resolve a waiting unit as the run will after its producers, without changing the ledger.
+        """Predict a waiting unit's resolution after its producers have run. This does not change the ledger.
 
-        `reruns` is whether a producer's execution runs the unit again, even with the same key.
+        `reruns` is whether a producer's execution makes the unit run even if its key stays the same.
         """
         decision = self._decide(unit, keyed.key, keyed.inputs, recovery_policy(unit, keyed.spec))
         if reruns and decision.status is DecisionStatus.CURRENT:
@@ -365,12 +369,12 @@ class Resolver:
         resolution = Resolution(decision, keyed.key, keyed.spec, keyed.inputs)
         skipped_or_blocked = self._resolve_forward_only(unit, resolution)
         if skipped_or_blocked is None:
-            # The review is left out, because it could run a fingerprint, and the plan has closed its checkouts.
+            # Unlike `_apply_run_rules`, skip the reviewer. It may run a fingerprint, for which no checkout is open.
             candidate = self._candidate(unit, keyed.key, keyed.spec, decision)
             return replace(resolution, decision=permit(candidate, self._rules))
         is_blocked_by_lost_history = skipped_or_blocked.key is None
         if is_blocked_by_lost_history:
-            # The unit's history is lost, but its provisional plan still needs the spec.
+            # That resolution has no spec, which the unit's provisional plan needs, so take only its decision.
             return replace(resolution, decision=skipped_or_blocked.decision)
         return skipped_or_blocked
 
@@ -395,9 +399,9 @@ class Resolver:
         return self._incarnation_conflict(unit) is None
 
     def _evaluate_early(self, unit: CheckedUnit, producers: _Producers) -> None:
-        """Store the slow parts of a resolution.
+        """Compute a unit's key and review in advance, so that `_resolve` does not have to wait for them.
 
-        They stay valid until `rebase`, because the producers are readable, and so will not run and change their values.
+        The key stays valid until `rebase`, because readable producers do not run, and so their values do not change.
         """
         evaluation = self._evaluate(unit, producers)
         self._early_evaluations[unit.name] = evaluation
@@ -470,7 +474,7 @@ class Resolver:
             waiting = self._resolve_waiting(unit, same_environment, _why_unavailable(same_environment))
             return replace(waiting, kept_commit=receipt_commit)
         self.ledger.settle(unit.name, key=None)
-        # This stands in for the result of `_compare_with_state`, which needs the values.
+        # `_compare_with_state` cannot decide without the values, so pass a placeholder for the skip to override.
         without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=same_environment)
         return self._resolve_forward_only(unit, without_key)
 
@@ -489,10 +493,11 @@ class Resolver:
         return self.is_older(name, receipt_commit)
 
     def _is_older_than_attempt(self, name: str, receipt_commit: str, key: str | None) -> bool:
-        """Return whether the source goes back from an execution that started after the receipt and did not succeed.
+        """Return whether the source is older than an *attempt*: an execution after the receipt that did not succeed.
 
         Suppose that version 1 of a migration succeeded and version 3 failed. A rollback to version 1 must not run it
-        again, and neither must a hotfix that leaves it unchanged. Version 2 has never been applied, so it does run.
+        again, and neither must a hotfix that leaves it unchanged. Version 2 has never been applied, so it must run.
+        Only the receipt's version and a hotfix are therefore compared with the attempt.
         """
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
@@ -509,10 +514,10 @@ class Resolver:
         return False
 
     def _resolve_forward_only(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
-        """Override a forward-only unit's resolution if necessary. Return None if `resolution` stands.
+        """Return the resolution of a forward-only unit that must not run, or None if `resolution` applies.
 
-        If the source has an older version, the unit is skipped and keeps its receipt. If that is unknown, a unit that
-        would run is blocked.
+        If the source has an older version, the unit is skipped and keeps its receipt. If nyl cannot tell which version
+        is older, a unit that would run is blocked.
         """
         receipt_commit = self._forward_only_commit(unit)
         if receipt_commit is None:
@@ -520,7 +525,7 @@ class Resolver:
         observed = self.ledger.observed_of(unit.name)
         if observed is None or observed.receipt is None:
             return None
-        # The comparison may fetch history, and a unit that is up to date keeps its receipt whatever the result.
+        # Skipping an up-to-date unit would change nothing, so avoid the comparison, which may fetch history.
         if self._is_up_to_date(unit, resolution):
             return None
         is_older = self._is_older_than_executed(unit.name, receipt_commit, resolution.key)
@@ -546,7 +551,7 @@ class Resolver:
         return Resolution(decision, warnings=(warning,))
 
     def _is_up_to_date(self, unit: CheckedUnit, resolution: Resolution) -> bool:
-        """Return whether a run would neither start a unit, nor replace the commit in its record with the source's."""
+        """Return whether a run would neither start a unit nor rewrite its record."""
         observed = self.ledger.observed_of(unit.name)
         if resolution.status is not DecisionStatus.CURRENT or observed is None or observed.condition is not None:
             return False
@@ -622,10 +627,10 @@ class Resolver:
         return replace(resolution, decision=permit(ready, self._rules))
 
     def _due_retest(self, unit: CheckedUnit, *, is_unattended: bool) -> Retest | None:
-        """Return how a unit renews its attestations because a dependency ran after its test, or None.
+        """Return how a unit repeats its test because a dependency has run since, or None if no test is due.
 
-        Some drivers can *recheck*: report a new result without an execution. Otherwise, the unit has to run again,
-        which it does only if it `is_unattended`, and so needs no approval.
+        Some drivers can *recheck*: report new attestations without executing the unit. Any other unit has to run again,
+        which it does only if `is_unattended`, meaning that the execution needs no approval.
         """
         spec = unit.rendered.spec
         declared_attestations = declared_names(spec)
@@ -637,8 +642,8 @@ class Resolver:
         method = retest_method(spec, is_unattended=is_unattended, can_recheck=unit.can_recheck)
         attestations = self.ledger.attestations
         dependency = outdating_dependency(spec, attestations.of(unit.name))
-        # An execution only repeats a test that had a result. A recheck has no effects, so it needs no old result,
-        # but there must be an attestation that the driver reports. Only a person repeats an external test.
+        # `outdating_dependency` considers only tests that have a result. A recheck has no effects, so it is also due
+        # for a test without a result. External attestations do not count, because only a person repeats those tests.
         if dependency is None and method is RetestMethod.RECHECK:
             reported_by_driver = declared_names(spec, external=False)
             if reported_by_driver:
@@ -674,7 +679,7 @@ class Resolver:
         return replace(unheld, decision=Decision(DecisionStatus.HELD, reason), error=None)
 
     def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
-        """Hold a unit that its own files exclude, unless it has no work. Its consumers read its last receipt."""
+        """Treat a unit as held if its files exclude it from runs and it has work. Consumers read its last receipt."""
         stop = Stop(Cause.HELD, excluded_by=self._source.exclusions[unit.name])
         if why_blocked:
             return Resolution(Decision(DecisionStatus.HELD, why_blocked, stop=stop))
@@ -717,7 +722,7 @@ class Resolver:
         )
 
     def _is_reverted(self, name: str, key: str) -> bool:
-        """A failed change that had no effect and was reverted needs neither `nyl recover` nor an execution."""
+        """Return whether a failed change had no effect and was reverted, so that the failure can be forgotten."""
         is_reverted = is_reverted_failure(key, self.ledger.observed_of(name), attempted=self.ledger.has_attempt(name))
         return is_reverted and not self.ledger.is_held(name)
 
@@ -785,7 +790,7 @@ class Resolver:
         for address in unit.rendered.inferred:
             producer = found[address]
             # An "inferred" producer is not declared: the unit's tool reads its resources itself, and needs no receipt.
-            # The unit waits only if this command deploys that producer, and otherwise runs again after a later one has.
+            # The unit waits only if this command deploys that producer. If a later command does, the unit runs again.
             if isinstance(producer, Unavailable) and not self._will_deploy(address, producer):
                 del found[address]
         return found
@@ -793,7 +798,7 @@ class Resolver:
     def _will_deploy(self, address: UnitAddress, producer: Unavailable) -> bool:
         """Return whether this command is meant to make a producer current."""
         selected_units = self._rules.selected
-        if address.environment is not None:
+        if address.environment is not None:  # The producer is in another environment.
             return producer.is_selected and selected_units is None
         is_held = self.resolutions[address.unit].status is DecisionStatus.HELD
         if is_held or address.unit in self._source.former_units:
