@@ -1,13 +1,13 @@
 """Limit a pull request's plan to the units that it affects, in the environments that have no state.
 
-Without receipts, every unit has work. The base branch takes their place. If a pull request changes `app`, which reads
-an output of `db` and is read by `dns`, all three are planned: `dns` because its input may change, and `db` because its
-plan provides the output. The other consumers of `db` are not.
+Without a state, every unit has work, so this module compares the units with the base branch instead. Suppose that `dns`
+reads an output of `app`, which reads an output of `db`. If a pull request changes `app`, all three are planned: `dns`
+because its input may change, and `db` because its plan provides the output. The other consumers of `db` are omitted.
 
-A unit that only reads another's remote state does not count as a consumer. Its plan reads the stored state, so it
-neither needs the other plan nor can show its effect.
+A unit that only reads another's remote state does not count as a consumer here. Its plan reads the stored Terraform
+state, so it neither needs the other unit's plan nor can show the effect of that plan.
 
-`unaffected_units` compares the two commits, and `without_units` then removes its result from an environment.
+`unaffected_units` finds the units to omit, and `without_units` then removes them from an environment.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Set
@@ -38,8 +38,7 @@ _Producers = Mapping[UnitAddress, Set[UnitAddress]]
 def unaffected_units(invocation: Invocation, base: str) -> frozenset[UnitAddress]:
     """Return the units that a pull request onto commit `base` need not plan. In case of doubt, a unit is planned.
 
-    The units of an environment that has a state are always planned, with their producers. Their consumers are not,
-    unless the pull request affects them.
+    The result never includes a unit of an environment that has a state, or a producer of such a unit.
     """
     if changes_setup(invocation.workspace, base):
         return frozenset()
@@ -70,7 +69,7 @@ def required_producers(prepared: PreparedEnvironment) -> _Producers:
 
 
 def units_to_plan(producers: _Producers, changed: Set[UnitAddress], always: Set[UnitAddress]) -> set[UnitAddress]:
-    """Return the `changed` units, their consumers, those that are `always` planned, and the producers of all these."""
+    """Return the `changed` units with their consumers, the units in `always`, and the producers of all these."""
     planned = set(changed)
     # The units are in dependency order, so one pass finds the indirect consumers, and one in reverse the producers.
     for unit, required in producers.items():
@@ -106,16 +105,14 @@ def changes_setup(workspace: Workspace, base: str) -> bool:
 
 
 def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUnit:
-    """Remove the `omitted` units of its own environment from each of a unit's lists of producers.
-
-    `followed` has those whose resources it reads, and `inferred` those for which that is the only link. `needs` names
-    all producers in its environment. `required` is computed from these lists.
-    """
+    """Return a unit that no longer lists the `omitted` units of its environment as producers."""
 
     def kept(addresses: Iterable[UnitAddress]) -> tuple[UnitAddress, ...]:
         # An address without an environment refers to the unit's own.
         return tuple(each for each in addresses if each.environment is not None or each.unit not in omitted)
 
+    # `followed` lists the producers whose resources the unit reads, and `inferred` those that have no other link to it.
+    # `needs` names all producers in the same environment.
     old = unit.rendered
     rendered = replace(old, depends_on=kept(old.depends_on), followed=kept(old.followed), inferred=kept(old.inferred))
     return replace(unit, rendered=rendered, needs=unit.needs.difference(omitted))
@@ -156,7 +153,7 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
         changed |= _units_with_changed_policies(invocation, new)
     except NylError:
         return new.order
-    # A fingerprint can be slow, so it runs only for the remaining units.
+    # A `fingerprint` command can be slow, so only the units that still look unchanged run theirs.
     for name in new.order:
         if name not in changed and _fingerprint_may_differ(invocation, old, new, name):
             changed.add(name)
@@ -164,22 +161,18 @@ def _changed_units(invocation: Invocation, new: PreparedEnvironment, base: str) 
 
 
 def _environment_at_base(invocation: Invocation, new: PreparedEnvironment, base: str) -> PreparedEnvironment | None:
-    """Return an environment as the base deploys it, which is `new` itself if the merge does not change its commit.
-
-    Returns None if the pull request adds the environment, or edits a setting that affects all its units. Raises
-    NylError.
-    """
+    """Return an environment as the base deploys it, or None if all its units count as changed. Raises NylError."""
     workspace = invocation.workspace
     before = workspace.project_at(base).environments.get(new.name)
     after = workspace.worktree.environments[new.name]
     if before is None:
-        return None
-    # `source` selects the commit, `state` locates the receipts, the labels select policies, and `admission` limits the
-    # credentials.
+        return None  # The pull request adds the environment.
+    # These settings affect every unit: `source` selects the commit, `state` locates the receipts, the labels select
+    # policies, and `admission` limits the credentials.
     if any(getattr(before, field) != getattr(after, field) for field in ("source", "state", "labels", "admission")):
         return None
-    # `is_proposal` is set if the environment is planned at the pull request's commit. Otherwise, it does not follow the
-    # base branch, as when it is pinned, so both sides deploy the same commit.
+    # `is_proposal` means that the environment is planned at the pull request's commit. If it is pinned to another
+    # commit, for example, the base deploys that commit too.
     if not new.source.is_proposal:
         return new
     return prepare_at_commit(workspace, invocation.sources, new.name, base)
@@ -203,7 +196,7 @@ def _fingerprint_may_differ(
     invocation: Invocation, old: PreparedEnvironment, new: PreparedEnvironment, name: str
 ) -> bool:
     """Compare the output of a unit's `fingerprint` command, or its rendered manifests. Both can depend on any file."""
-    # `old is new` if both sides deploy the same commit.
+    # `_environment_at_base` returns `new` itself if the base deploys the same commit.
     if old is new or not new.has_fingerprint(name):
         return False
     unit = new.units[name]

@@ -1,12 +1,13 @@
 """Read the two sides of a pull request, for the modules that compare it with its base branch.
 
-`prepare_at_commit` reads an environment on one side. A unit can then differ in three ways:
+The two *sides* are the base branch's commit and the pull request's. `prepare_at_commit` reads an environment on either
+side, and each of these functions then answers one question about its units:
 
-* In its declaration or files. To find out whether an edit causes a unit's work, compare `unit_inputs`. To find the
-  units worth planning, call `changed_declarations`, which counts every edit. A new `timeout` changes only the latter.
-* In its secrets: `units_with_changed_secrets`.
-* In its *fingerprint*, which is a hash of what its `fingerprint` command prints, or of its rendered manifests. That can
-  depend on any file: `fingerprint_of`.
+* `changed_declarations`: is a unit edited at all, so that it is worth planning? Even a new `timeout` counts.
+* `unit_inputs`: can the edit be the cause of the unit's work? A new `timeout` cannot.
+* `units_with_changed_secrets`: does a unit receive a changed secret?
+* `fingerprint_of`: does a unit's *fingerprint* differ? That is a hash of what its `fingerprint` command prints, or of
+  its rendered manifests, so it can depend on any file.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -29,15 +30,15 @@ PrepareAt = Callable[[str, str], PreparedEnvironment]
 """Returns an environment, given its name and a commit. Raises NylError."""
 
 _DECIDING_FIELDS = ("dependsOn", "approval", "routineReplacements")
-"""The fields outside the execution key whose edit can start work that has been waiting, such as for an approval.
+"""The spec fields that count as `unit_inputs`, although they are not part of the execution key.
 
-The others, such as `timeout`, are omitted. A merge approves the destructions of a unit whose `unit_inputs` it changes,
-and a new timeout must not approve a waiting replacement.
+Editing one can start work that was waiting, such as for an approval. Other fields must not be listed: merging an edit
+of `unit_inputs` approves the unit's destructions, and a new `timeout` must not approve a waiting replacement.
 """
 
 
 def proposed_commit(workspace: Workspace) -> str | None:
-    """Return the pull request's commit: HEAD, or a newer merge if the base branch has moved."""
+    """Return the pull request's commit: HEAD, or its merge with the base branch if that has moved since."""
     return workspace.updated_merge or workspace.head
 
 
@@ -62,7 +63,7 @@ def prepare_at_commit(workspace: Workspace, sources: SourceProjects, name: str, 
 def edited_units(invocation: Invocation, new: PreparedEnvironment) -> Collection[str]:
     """Return the units whose own spec or files a pull request changes, or all if they cannot be compared.
 
-    The result is empty outside a pull request, and for an environment that is planned at another commit.
+    The result is empty outside a pull request, and if the environment is not planned at the pull request's commit.
     """
     if invocation.base_branch is None or not new.source.is_proposal:
         return ()
@@ -86,7 +87,7 @@ def changed_declarations(old: PreparedEnvironment, new: PreparedEnvironment) -> 
 
 
 def unit_inputs(prepared: PreparedEnvironment, name: str) -> object:
-    """Return the inputs that can give a unit work, only to be compared with `==`. An undeclared unit has None."""
+    """Return a value that differs between the sides if an edit can give the unit work. None if it is undeclared."""
     unit = prepared.units.get(name)
     if unit is None:
         return None
@@ -112,10 +113,10 @@ def changed_secrets(workspace: Workspace, environment: str, base: str) -> set[st
 def fingerprint_of(
     invocation: Invocation, prepared: PreparedEnvironment, name: str, values: Mapping[str, Any]
 ) -> object:
-    """Evaluate a unit's fingerprint in a temporary checkout, and return it with the resolved spec, to be compared.
+    """Return a value to compare between the sides: a unit's fingerprint and its resolved spec. Raises NylError.
 
-    `values` has the values of the unit's references and promotions, by JSON pointer. No recorded promotion is read.
-    Raises NylError.
+    This evaluates the fingerprint in a temporary checkout. `values` must supply all that the spec reads from producers
+    and promotions, as in `{"/values/host": "db.internal"}`, because no recorded promotion is read.
     """
     with invocation.open_slots() as slots:
         evaluator = own_inputs(invocation, prepared, slots, Promotions())
@@ -124,7 +125,7 @@ def fingerprint_of(
 
 
 def _whole_declaration(prepared: PreparedEnvironment, name: str) -> object:
-    """Return `unit_inputs` with the whole spec and the labels, because `lockfile` or a label can make a plan fail."""
+    """Like `unit_inputs`, but with all fields and labels. Even a new `lockfile` setting can make a plan fail."""
     unit = prepared.units.get(name)
     if unit is None:
         return None

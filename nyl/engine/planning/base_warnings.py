@@ -1,8 +1,8 @@
 """Find the warnings in a pull request's plan that its base branch has too.
 
-For example, an unused PromotionPath causes a warning in every plan until it is fixed. Only the pull request that adds
-it should get a comment for that. `with_base_warnings` therefore repeats each warning's check at the base commit, and
-sets `on_base` if the result is the same.
+For example, an unused PromotionPath causes a warning in every plan. The pull request that adds the path should get a
+comment about it, but later pull requests should not. `with_base_warnings` therefore repeats each warning's check at the
+base commit, and sets the warning's `on_base` flag if the base has the same problem.
 """
 
 from collections.abc import Iterable
@@ -36,7 +36,7 @@ def with_base_warnings(invocation: Invocation, report: Report, base: str, prepar
 
 
 class _BaseWarnings:
-    """Reads an environment at the base only when a warning needs it. Each `_find_x` is cached as `_x`."""
+    """Compares warnings with the base. It reads an environment there only when a warning needs it, and only once."""
 
     def __init__(self, invocation: Invocation, report: Report, base: str, prepare: PrepareAt) -> None:
         self._invocation = invocation
@@ -62,39 +62,40 @@ class _BaseWarnings:
         return problem
 
     def _is_on_base(self, warning: Diagnostic) -> bool:
-        """Repeat the check that produced a warning, at the base."""
+        """Return whether the base has the problem that a warning reports. Some codes have a check of their own."""
         workspace = self._workspace
         base = self._base
         name = warning.environment or ""
         match warning.code:
-            case Code.UNIT_MISSING:
+            case Code.UNIT_MISSING:  # A Terraform root module has no unit.
                 return warning in _missing_unit_warnings(workspace, base)
-            case Code.SECRET_ROTATED:
+            case Code.SECRET_ROTATED:  # A secret has changed since the units last ran.
                 return not changed_secrets(workspace, name, base)
             case Code.SECRET_MISSING | Code.SECRET_UNENCRYPTED:
-                # The SOPS file comes from the base branch, even if the units come from a promoted commit.
+                # Check the SOPS file of `base`, even if the environment takes its units from a promoted commit.
                 prepared = self._environment_at_base(name)
                 return prepared is not None and warning in prepared_sops_warnings(workspace, prepared, base)
             case Code.PROMOTION_UNUSED:
                 return _is_among(warning, unused_path_warnings(workspace.project_at(base), name))
-            case Code.PROMOTION_NEEDED:
+            case Code.PROMOTION_NEEDED:  # The Environment's `values` differ from those at its promoted commit.
                 before = workspace.project_at(base).environments.get(name)
                 return before is not None and before.values == workspace.worktree.environments[name].values
             case Code.STATE_MISSING:
-                return False  # It does not follow from a commit, so it is not compared and the base is not rendered.
+                return False  # A missing state does not depend on the commit, so this warning is never compared.
             case Code.SOURCE_OVERRIDE_ENDED:
-                # The next run undoes a hotfix that was deployed with --source. The base lacks that hotfix too, but
-                # this merge starts the run.
+                # The next run undoes a hotfix that was deployed with --source. This merge would start that run, so the
+                # warning belongs to the pull request, although the base lacks the hotfix too.
                 return False
             case Code.ENVIRONMENT_UNKNOWN:
                 return name not in workspace.project_at(base).environments
         return self._is_among_base_warnings(warning, name)
 
     def _is_among_base_warnings(self, warning: Diagnostic, environment: str) -> bool:
+        """Look for a warning among all those that the environment gets at the base."""
         prepared = self._environment_at_base(environment)
         if prepared is None:
             return False
-        # `notices`, such as one about an untracked input file, need no state, so they come first.
+        # `notices` are the warnings that need no state, as about an untracked input file, so they are checked first.
         return _is_among(warning, prepared.notices) or _is_among(warning, self._state_warnings(environment))
 
     def _find_environment_at_base(self, environment: str) -> PreparedEnvironment | None:
@@ -102,7 +103,7 @@ class _BaseWarnings:
         section = self._sections.get(environment)
         if section is None or section.source is None:
             return None
-        # An environment that does not follow the branch is pinned or promoted. The merge does not change its commit.
+        # `section.source` is the planned commit. A pinned or promoted environment keeps it after the merge.
         follows_branch = section.source == self._pull_request_commit
         commit = self._base if follows_branch else section.source
         with suppress(NylError):
@@ -126,7 +127,7 @@ class _BaseWarnings:
                 *standing_warnings(prepared, survey.resolutions, survey.ledger, section.units),
                 *prepared.upgrade_warnings(prepared.units, snapshot),
                 *survey.warnings,
-                *survey.errors(only=None),  # These include the warnings about scripts that a rollback skips.
+                *survey.errors(only=None),  # Besides errors, this warns about each script that a rollback skips.
             )
         return ()
 
@@ -134,7 +135,7 @@ class _BaseWarnings:
 def _is_among(warning: Diagnostic, others: Iterable[Diagnostic]) -> bool:
     """Return whether one of `others` has the same code, unit and message.
 
-    This ignores the line, which an unrelated edit can move, and the fix, which repeats the command's options.
+    An unrelated edit can move a warning's line, and its suggested fix repeats the command's options. Both are ignored.
     """
     return any((each.code, each.unit, each.message) == (warning.code, warning.unit, warning.message) for each in others)
 

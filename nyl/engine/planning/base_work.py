@@ -3,13 +3,12 @@
 Suppose that an earlier merge left the replacement of a disk waiting for approval. The plan of a README fix shows that
 replacement too, but merging the fix must not approve it. Its unit is therefore marked `on_base`.
 
-`with_base_work` takes a plan's report, which has a *section* per environment and a *row* per unit. To find the origin
-of a unit's work, `_Comparison` first looks at the Environment:
+`with_base_work` takes a plan's report, which has a *section* per environment and a *row* per unit. `_Comparison` finds
+the *origin* of each unit's work in two steps:
 
-* If the pull request adds it or relocates its state, all work is the pull request's.
-* If both sides deploy the same pinned commit with the same secrets, all work is the base's.
-* If the base deploys a promoted commit, and the pull request edits the Environment's `source`, the origin is unknown.
-* Otherwise, `_find_origin` compares each unit with its declaration in the commit that the base branch deploys.
+1. `_find_environment_origin` handles the cases that are the same for all units. For example, all work is the pull
+   request's if it adds the environment, and the base's if the environment keeps its pinned commit and its secrets.
+2. Otherwise, `_find_origin` compares the unit with its declaration in the commit that the base branch deploys.
 """
 
 from collections.abc import Iterator, Mapping
@@ -74,15 +73,16 @@ def _with_origins(invocation: Invocation, report: Report, base: str, prepare: Pr
 
 
 def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: str) -> EnvironmentReport:
-    """Set `spec_changes` for an edit that runs no unit, such as a new deletion policy, so that it gets a comment.
+    """Set `spec_changes` if the pull request edits a spec, but causes no work in the environment.
 
-    This concerns only an environment that is planned at the pull request's commit, and has no work from it.
+    A new `deletionPolicy`, for example, runs no unit. The flag gets such a pull request a comment anyway.
     """
     proposal = proposed_commit(workspace)
     if proposal is None or section.source != proposal:
-        return section
+        return section  # The environment is planned at another commit, so the edit does not reach it.
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
-    # A reconcile records an edited spec even if no unit runs. Without a state, only the specs can show an edit.
+    # A reconcile records an edited spec even if no unit runs, which the plan reports as `state_changes`. That test does
+    # not work for a new environment, which has no state.
     may_change_state = section.state_changes or section.is_new
     if has_own_work or not may_change_state:
         return section
@@ -90,7 +90,7 @@ def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: s
     with suppress(NylError):
         if SourceRemote(workspace).has_commit(base):
             return replace(section, spec_changes=_specs(workspace, name, base) != _specs(workspace, name, proposal))
-    return replace(section, spec_changes=True)  # In doubt, the pull request has changed a spec.
+    return replace(section, spec_changes=True)  # The specs cannot be compared, so assume an edit.
 
 
 def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, Mapping[str, Any]]:
@@ -101,6 +101,7 @@ def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, 
 
 
 def _has_work(unit: UnitReport) -> bool:
+    """Return whether a plan has an action for a unit, or renames it."""
     return unit.verdict is not Action.NONE or unit.moved_from is not None
 
 
@@ -129,7 +130,7 @@ class _Comparison:
         self._units_with_new_secrets = cache(self._find_units_with_new_secrets)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
-        """Set `on_base` and `is_uncompared` for an environment's units, and its `base_source`."""
+        """Add each unit's origin to its row. If they were compared one by one, record the commit as `base_source`."""
         # Only a promotion starts the work in a promoted environment, so none of it is pending on the base branch.
         if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
@@ -146,7 +147,7 @@ class _Comparison:
         return replace(section, units=tuple(units))
 
     def _find_origin(self, address: UnitAddress) -> _Origin:
-        """Compare a unit's declaration and files, then its producers, and last its fingerprint, which is slow."""
+        """Compare a unit's declaration and files, then its producers. Its fingerprint is slow, so it comes last."""
         environment = str(address.environment)
         if origin := self._environment_origin(environment):
             return origin
@@ -164,6 +165,7 @@ class _Comparison:
         fingerprint_origin = self._fingerprint_origin(old, new, row)
         if fingerprint_origin is not _Origin.BASE:
             return fingerprint_origin
+        # The unit itself is unchanged, but a producer that cannot be compared may still cause its work.
         return _Origin.UNKNOWN if _Origin.UNKNOWN in producer_origins else _Origin.BASE
 
     def _find_environment_origin(self, environment: str) -> _Origin | None:
@@ -171,14 +173,14 @@ class _Comparison:
         try:
             origin = self._compare_environment(environment)
             if origin is None:
-                self._sides(environment)  # Units can be compared only if both sides are valid.
+                self._sides(environment)  # This raises if either side is invalid.
         except NylError as error:
             adds_project = error.diagnostic.code is Code.PROJECT_MISSING
             return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
         return origin
 
     def _compare_environment(self, environment: str) -> _Origin | None:
-        """Return the origin that follows from the Environment's own declaration, if any. Raises NylError."""
+        """Return the origin that the Environment's settings imply, or None to compare each unit. Raises NylError."""
         workspace = self._workspace
         commit = self._planned_commits[environment]
         if commit is None or not SourceRemote(workspace).has_commit(self._base):
@@ -215,17 +217,19 @@ class _Comparison:
         return planned  # The environment is pinned, and only its secrets differ.
 
     def _find_units_with_new_secrets(self, environment: str) -> set[str]:
-        """Return the units that run because the pull request changes their secrets, or sets `secrets.redeploy`."""
+        """Return the units that run because the pull request changes their secrets, or enables their redeployment."""
         workspace = self._workspace
-        if environment in self._stateless:  # no receipt shows the rotation
+        if environment in self._stateless:
+            # Without receipts, the plan cannot have found a rotated secret, so compare the secrets files.
             prepared = self._prepare(environment, str(self._planned_commits[environment]))
             return units_with_changed_secrets(workspace, prepared, self._base)
+        # `rotated_secrets` lists the changed secrets for which `secrets.redeploy` in nyl.toml runs a unit again.
         with_work = (row for address, row in self._rows_with_work.items() if address.environment == environment)
         redeployed = [row for row in with_work if row.rotated_secrets]
         if not redeployed:
             return set()
         if not workspace.config_at(self._base).secrets.redeploy:
-            return {row.unit for row in redeployed}  # The pull request enables the setting for which they run.
+            return {row.unit for row in redeployed}  # The pull request turns `secrets.redeploy` on.
         changed = changed_secrets(workspace, environment, self._base)
         return {row.unit for row in redeployed if changed.intersection(row.rotated_secrets)}
 

@@ -1,10 +1,11 @@
-"""Find the errors that fail a pull request, in the units that it edits and that have no usable plan.
+"""Decide whether a unit that cannot be planned fails the pull request that edits it.
 
 If `app` uses an output that the same pull request adds to `network`, its provisional plan fails, which is harmless.
-A typo in `app` would fail the deployment, though. Validating the module without its inputs distinguishes the two.
-`engine/rules/own_errors.py` decides which units need that. An error that no producer could fix is the unit's *own*.
+A typo in `app` would fail the deployment, though. Such an error, which no producer could fix, is the unit's *own*.
+Validating the module without its inputs distinguishes the two cases.
 
-A plan that needs Terragrunt's `mock_outputs` is not usable either, if no producer will add the missing output.
+A Terragrunt plan can also succeed only because `mock_outputs` stands in for a missing output. nyl never applies mocks,
+so that plan counts as failed, unless a producer may still add the output.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -38,7 +39,7 @@ _NEEDS_MOCKS = Failed(
 class ModuleChecks:
     """Checks the units of one environment.
 
-    Call `note_mocks` for each driver plan. Then pass the result of `without_usable_plan` to `own_errors`.
+    Call `note_mocks` for each successful plan. `without_usable_plan` then lists the units that `own_errors` must check.
     """
 
     def __init__(self, survey: Survey, inputs_may_change: Callable[[CheckedUnit], bool]) -> None:
@@ -51,7 +52,7 @@ class ModuleChecks:
         """Remember if a plan needs Terragrunt's mocks, although no producer will add the missing output."""
         # `assumed` lists the inputs for which the tool used placeholders. Terragrunt units count as Terraform.
         uses_mocks = is_terraform(unit.rendered) and bool(planned.assumed)
-        # Until nyl deploys the environment, the team's own Terragrunt may apply a mock on purpose.
+        # Until nyl has deployed the environment, the team may run Terragrunt itself and apply a mock on purpose.
         is_deployed = bool(self._survey.snapshot.observed)
         if uses_mocks and is_deployed and not self._inputs_may_change(unit):
             self._needing_mocks.add(unit.name)
@@ -59,7 +60,10 @@ class ModuleChecks:
     def without_usable_plan(
         self, rows: Iterable[UnitReport], failures: Mapping[str, Failed]
     ) -> dict[str, Failed | None]:
-        """Return the units without a usable plan, each with its failure, or None if no plan was attempted."""
+        """Map each unit without a usable plan to its failure, or to None if no plan was attempted.
+
+        `rows` are the units' entries in the report, and `failures` has the errors of their provisional plans.
+        """
         unplanned: dict[str, Failed | None] = {}
         for row in rows:
             # `may_run` marks a unit that waits only for producers which the same reconcile runs.
@@ -77,7 +81,7 @@ class ModuleChecks:
         from nyl.engine.planning.base_branch import edited_units
 
         prepared = self._survey.prepared
-        # Only an edited unit can fail the check. Outside a pull request, no unit counts as edited.
+        # `error_check` passes every unit that is not edited. Outside a pull request, no unit counts as edited.
         edited = edited_units(executor.invocation, prepared)
         errors = {}
         to_validate = []
@@ -96,9 +100,9 @@ class ModuleChecks:
         return errors | {name: error for name, error in results.items() if error is not None}
 
     def _is_blocked_terraform(self, row: UnitReport) -> bool:
-        """Return whether a pull request's Terraform unit is held, or blocked by more than its producers' runs.
+        """Return whether a pull request's Terraform unit gets no provisional plan, because it will not run.
 
-        Such a unit gets no provisional plan. It may await a promotion, for example.
+        Such a unit is held, or waits for something other than its producers, such as a promotion.
         """
         prepared = self._survey.prepared
         if not prepared.source.is_proposal or row.unit not in prepared.units:
@@ -127,9 +131,9 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
         nonlocal error
         error = find_source_error(unit.driver, unit.resolved(prepared.name, spec), context)
 
-    # Discard the warnings, which would repeat the plan's.
+    # This copy of the executor discards its warnings, which would repeat the plan's.
     quiet = replace(executor, warnings=[])
-    # Ignore the result of `work`. A failure to start, such as a missing secret, is not an error in the files.
+    # `work` calls `find_error` in a checkout. Its result is ignored, because a missing secret, say, is not a typo.
     quiet.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), find_error, spec=spec)
     return error
 
@@ -144,10 +148,10 @@ def _without_unknown_values(unit: CheckedUnit) -> Mapping[str, Any]:
     unresolved = [each.pointer for each in unit.references] + [each.pointer for each in unit.promotions]
     # In the example, this includes `/variables`, `/variables/db` and `/variables/db/host`.
     incomplete = {parent for pointer in unresolved for parent in pointers.with_parents(pointer)}
-    # These are the fields that accept references, such as `/variables` and `/env/values`.
+    # Visit the incomplete fields among those that accept references, such as `/variables` and `/env/values`.
     for field in incomplete.intersection((*COMMON_REFERENCE_FIELDS, *unit.driver.reference_fields)):
         if field in unresolved:
-            spec = pointers.replace(spec, field, {})
+            spec = pointers.replace(spec, field, {})  # The whole field is one reference.
             continue
         entries = pointers.get(spec, field)
         known = {name: value for name, value in entries.items() if pointers.join(field, name) not in incomplete}

@@ -4,9 +4,9 @@ Merging a pull request approves the destructions that it causes, and any other d
 that an earlier merge left the replacement of a disk waiting, and a pull request adds a tag in the same unit. The unit's
 work is then the pull request's own, but the merge must not approve the replacement, which stays `pending`.
 
-`with_pending_destructions` therefore plans each unit that would lose data again, at the base. This runs no tool for a
-unit that is current there. `shared_destructions` then compares the two plans. If the base's plan fails, all the unit's
-destructions count as the pull request's own, because it may be the fix.
+If a unit's plan would lose data, `with_pending_destructions` therefore plans the unit a second time, at the base. That
+runs no tool if the unit is current there. `shared_destructions` then compares the two plans. If the base's plan fails,
+no destruction is pending, because the pull request may be the fix for that failure.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -29,15 +29,13 @@ from nyl.units.outcomes import ResourceAction, ResourceChange
 from nyl.units.terraform.replacements import resource_type, routine_types, with_routine
 
 _Plans = Mapping[UnitAddress, UnitReport]
+"""Unit -> its *row*, which is its entry in a plan's report. An environment's entry is a *section*."""
 
 
 def with_pending_destructions(workspace: Workspace, report: Report, base: str, concurrency: int | None) -> Report:
-    """Set `pending` for the units of a report in which `base_work.py` has marked the work of commit `base`.
-
-    That module also sets each environment's `base_source`: the commit that the base branch deploys there. It is `base`,
-    unless the environment is pinned, for example.
-    """
-    # Without a state, nothing waits.
+    """Set `pending` for the units of a report that `with_base_work` has already compared with commit `base`."""
+    # `base_source` is the commit that the base branch deploys to an environment, which is `base` unless the environment
+    # is pinned, for example. A new environment has no state, so none of its destructions can be waiting.
     compared = [section for section in report.environments if section.base_source and not section.is_new]
     if not any(_has_own_data_loss(row) for section in compared for row in section.units):
         return report
@@ -53,14 +51,14 @@ def shared_destructions(
 ) -> tuple[ResourceChange, ...]:
     """Return the proposed changes that can lose data, and that the base's plan has too.
 
-    Changes match by address and action. If the address may differ between the plans, type and action are enough:
+    Changes normally match by address and action. In two cases, the plans may have different addresses for one resource,
+    so an equal resource type and action are enough:
 
-    * A plan does not list a moved resource's old address. After a move from `disk.a` to `disk.b`, a proposed
+    * The resource was moved, and a plan lists only the new address. After a move from `disk.a` to `disk.b`, a proposed
       `replace disk.b` matches the base's `replace disk.a`.
-    * An address with a secret is masked, as in `db["***"]`, and perhaps in only one of the two plans. That also applies
-      if the mask has a suffix that tells secrets apart.
+    * Either plan masks a secret in the address, as in `db["***"]`, with or without a suffix that tells secrets apart.
     """
-    # The objects that a failed apply left behind must not make its fix wait.
+    # A `leftover` is an object that a failed apply left behind. The pull request that fixes the failure may destroy it.
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
     moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
     # Only a waiting change without an exact match can match by type.
@@ -91,7 +89,7 @@ def _has_own_data_loss(row: UnitReport) -> bool:
 
 
 def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport], base: str) -> _Plans:
-    """Return the base's plan for each unit that loses data, by its address in the pull request. Raises NylError."""
+    """Return the base's plan for each unit that loses data, under its name in the pull request. Raises NylError."""
     workspace = invocation.workspace
     at_base = {}
     address_at_base = {}
@@ -99,14 +97,14 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
         name = section.environment
         old = prepare_at_commit(workspace, invocation.sources, name, str(section.base_source))
         at_base[name] = old
-        # The base's plan would get the pull request's secrets, and appear to cause their effect.
+        # The base is planned with the pull request's secrets, so the effect of a changed one would look like old work.
         comparable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
         for row in filter(_has_own_data_loss, section.units):
             address = UnitAddress(row.unit, name)
             if row.unit in comparable:
                 address_at_base[address] = address
             elif row.moved_from is not None and row.moved_from in comparable:
-                address_at_base[address] = UnitAddress(row.moved_from, name)
+                address_at_base[address] = UnitAddress(row.moved_from, name)  # The pull request renames the unit.
     plans = _plan_with_producers(invocation, at_base, set(address_at_base.values()))
     return {address: plans[former] for address, former in address_at_base.items() if former in plans}
 
@@ -130,15 +128,18 @@ def _plan_with_producers(
     for section in planner.sections():
         for row in section.units:
             address = UnitAddress(row.unit, section.environment)
-            # A forecast is a unit's expected result. A unit without one does not run at the base, so nothing waits.
+            # The planner keeps a forecast only for the units that may run. No other unit has a waiting destruction.
             if forecast := planner.forecasts.get(address):
-                # The row of a unit that waits for a producer lacks the execution key.
+                # Take the key from the forecast, because the row of a unit that waits for a producer has none.
                 plans[address] = replace(row, execution_key=forecast.key)
     return plans
 
 
 def _invocation_for(invocation: Invocation, at_base: Sequence[PreparedEnvironment]) -> Invocation:
-    """Return an invocation that plans these environments, without policies. They must be listed producers first."""
+    """Return a copy of `invocation` that selects the environments `at_base` and checks no policies.
+
+    `at_base` must list an environment after those that contain its producers.
+    """
     producers: dict[str, frozenset[str]] = {}
     for prepared in at_base:
         # `foreign` has a unit's producers in other environments.
@@ -167,10 +168,10 @@ def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitR
 def _resources_after_merge(
     invocation: Invocation, section: EnvironmentReport, row: UnitReport
 ) -> tuple[ResourceChange, ...]:
-    """Return a unit's changes, with the replacements of the types in its `routineReplacements` marked as routine.
+    """Return a unit's planned changes as they will count after the merge.
 
-    If the pull request adds such a type, its plan still shows the replacement as a destruction, for the reviewer. After
-    the merge, it counts as an update and will not keep waiting.
+    Replacing a resource whose type is in the unit's `routineReplacements` counts as an update. If the pull request adds
+    a type there, its own plan still shows a destruction, for the reviewer. That replacement will not keep waiting.
     """
     new = prepare_at_commit(invocation.workspace, invocation.sources, section.environment, str(section.source))
     return with_routine(row.resources or (), routine_types(new.units[row.unit].rendered.spec))

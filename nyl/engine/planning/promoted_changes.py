@@ -2,14 +2,15 @@
 
 Suppose that merges deploy `dev`, and that a PromotionPath passes its commits on to `prod`. `dev` is then an earlier
 *stage* of `prod`. `prod` is usually some merges behind, so its receipts do not show which work a pull request causes.
-The base branch takes their place. The PromotionPath's `planPullRequests` selects one of two uses:
+`UnitChanges` therefore compares the pull request with its base branch. The PromotionPath's `planPullRequests`
+determines what happens with the result:
 
-* If it is true, the units that `UnitChanges.reached` returns are planned.
-* If it is omitted, `with_unplanned_promotions` warns about an edit that no earlier stage's plan shows, such as a new
+* If it is true, the units that `UnitChanges.reached` returns are planned in `prod`.
+* If it is omitted, `with_unplanned_promotions` warns about an edit that the plan of `dev` does not show, such as a new
   size only for `prod`.
 
-A *publication* is a unit that renders Kubernetes manifests. A unit's *fingerprint* identifies such manifests, or the
-output of its `fingerprint` command. Either can depend on any file, and on its *references* to producers' outputs.
+A *publication* is a unit that renders Kubernetes manifests. A unit's *fingerprint* hashes such manifests, or the output
+of its `fingerprint` command. Either can depend on any file, and on the unit's *references* to producers' outputs.
 """
 
 from collections.abc import Container, Hashable, Iterator, Mapping, Sequence, Set
@@ -64,8 +65,8 @@ class UnitChanges:
     def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
         """Return the changed and removed units, and their consumers. In case of doubt, a unit counts as changed.
 
-        A change in another environment reaches a consumer only if its unit is in `running`, which has the units that
-        the merge may run. Raises NylError.
+        `running` has the units of other environments that the merge may run. A changed producer in another environment
+        counts only if it is one of them. Raises NylError.
         """
         old, new = self._sides(environment)
         reached = self._edited_units(environment) | units_with_changed_secrets(self._workspace, new, self._base)
@@ -86,13 +87,13 @@ class UnitChanges:
             if is_consumer or self._fingerprint_may_differ(environment, name):
                 reached.add(name)
         if old is not None:
-            # If its rename has not been promoted, the environment still has a unit under an earlier name.
+            # An earlier merge may have renamed a unit. Until that is promoted, the state has it under a former name.
             for name in reached & old.units.keys():
                 reached.update(old.units[name].rendered.former_names)
         return reached
 
     def changed_only_in(self, environment: str, others: Sequence[str]) -> list[str]:
-        """Return the units with an edit in an environment that none of the `others` has. Raises NylError."""
+        """Return the units that have an edit in `environment`, but in none of the `others`. Raises NylError."""
         _, new = self._sides(environment)
         changed = []
         for name in sorted(self._edited_units(environment).union(new.units)):
@@ -104,10 +105,11 @@ class UnitChanges:
         return changed
 
     def _edits(self, environment: str, name: str) -> UnitEdits:
-        """Describe a unit's edits as sets, so that those of another environment can be subtracted.
+        """Describe a unit's edits as sets, so that the edits in another environment can be subtracted.
 
-        For example, a new `spec.size` gives the same members in `dev` and `prod`, even if a template computes different
-        sizes. This runs no fingerprint command, which may need the environment's credentials.
+        The set `declared` covers the spec and the files, as in `{"edited", "/size"}`, and `rendered` covers the
+        manifests. A field is listed without its value, so an edited template gives the same set in `dev` and `prod`,
+        whatever sizes it computes. This runs no `fingerprint` command, which may need the environment's credentials.
         """
         old, new = self._sides(environment)
         is_edited = name in self._edited_units(environment)
@@ -127,16 +129,17 @@ class UnitChanges:
             return UnitEdits(declared, rendered=None)  # The manifests cannot be rendered, so their edits are unknown.
 
     def _declared_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> set[Hashable]:
-        """Return the changed spec fields and lines. With a changed field, add the edits of the Environment's values."""
+        """Return the changed fields of a unit's spec, and the changed lines of its files."""
         fields = changed_fields(old.units[name].rendered.spec, new.units[name].rendered.spec)
         # "edited" also represents a change outside the spec and the files, such as a label.
         edits: set[Hashable] = {"edited", *fields, *self._file_edits(old, new, name)}
         if fields:
+            # A person sets the Environment's `values` for each stage, so these edits include the new value.
             edits |= value_edits(old.environment.values, new.environment.values)
         return edits
 
     def _file_edits(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> Iterator[Hashable]:
-        """Yield the edited lines of each changed file, or else its path."""
+        """Yield one item per changed file: its removed and added lines, or its path if no line differs."""
         before = _input_files(old, name)
         after = _input_files(new, name)
         # Each file is a pair of the spec field that includes it, and its path.
@@ -194,10 +197,7 @@ class UnitChanges:
         return changed_declarations(old, new) | removed
 
     def _find_fingerprint_may_differ(self, environment: str, name: str) -> bool:
-        """Return whether an unedited unit's fingerprint differs, or cannot be compared.
-
-        Both sides are evaluated with the last deployed values of its references and promotions.
-        """
+        """Return whether an unedited unit's fingerprint differs, or cannot be compared."""
         old, new = self._sides(environment)
         if old is None or not new.has_fingerprint(name):
             return False
@@ -209,6 +209,7 @@ class UnitChanges:
             return True
 
     def _fingerprint_differs(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> bool:
+        """Evaluate both sides with the last deployed values of the unit's references and promotions."""
         unit = new.units[name]
         deployed: Mapping[str, Any] = {}
         if unit.references or unit.promotions:
@@ -255,7 +256,7 @@ def _paths_without_setting(project: Project, in_report: Container[str]) -> Itera
         if promotion_path is None or promotion_path.plan_pull_requests is not None:
             continue
         stages = earlier_stages(project, environment)
-        # `separate_plans` in nyl.toml gives each environment its own report. Only the first stage's gets the warning.
+        # With `separate_plans` in nyl.toml, each environment has its own report. Warn only in that of the first stage.
         if stages and stages[0].name in in_report:
             yield promotion_path, [stage.name for stage in stages if is_planned_for_pull_requests(stage)]
 
@@ -276,7 +277,7 @@ def _deployed_values(unit: CheckedUnit, snapshot: StateSnapshot | None) -> dict[
         return {}
     values = Promotions(snapshot.promotions).values(unit)
     recorded = snapshot.desired.get(unit.name)
-    # `recorded_values` returns all values or none, so a new reference would hide the others.
+    # Look up one reference at a time, because `recorded_values` returns nothing if any reference is new.
     for reference in unit.references:
         values |= recorded_values(replace(unit, references=(reference,)), recorded) or {}
     return values

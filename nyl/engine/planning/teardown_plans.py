@@ -54,8 +54,8 @@ def plan_teardown(
 ) -> Report:
     """Plan the teardown of `units`, or else of all, consumers first.
 
-    `concurrency` overrides nyl.toml, and `source` the revision whose files the teardowns use. `permissions` are
-    the --allow-* options of the `nyl teardown` that is about to run.
+    `concurrency` overrides the setting in nyl.toml. `source` is a revision whose files the teardowns use instead of the
+    recorded ones. `permissions` are the --allow-* options of the `nyl teardown` that is about to run.
     """
     workspace.listener(Step(None, "planning"))
     invocation = Invocation.unrendered(workspace, concurrency=concurrency)
@@ -101,7 +101,8 @@ def _plan_environment(
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
     # A teardown by name proceeds despite `deletionPolicy: Retain` and declared consumers, with a warning.
     override_warnings = tuple(request_warnings(ledger, named or frozenset()))
-    # This decides on each teardown without starting it, and stores the decisions that `deletions` then returns.
+    # `preview` decides whether each teardown could start, and stores the decisions in `lifecycle`. Nothing runs, so
+    # `deletions` collects them with an empty outcome.
     teardowns = lifecycle.agenda(ledger, only=named)
     teardowns.preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
@@ -114,7 +115,7 @@ def _plan_environment(
     if recorded_units.source_commit:
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
-    # A teardown that cannot start destroys nothing, so its entry in `override_warnings` is dropped.
+    # A teardown that cannot start destroys nothing, so `without_refused` drops its override warning.
     denied_by_policy = [row.unit for row in rows if plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(
@@ -137,7 +138,7 @@ def _request_in_memory(
     named: frozenset[str] | None,
     permissions: Permissions,
 ) -> LifecycleWork:
-    """Add the teardown request to the ledger, and return the object that decides on it."""
+    """Add the teardown request to the ledger, and return the `LifecycleWork` that will decide on it."""
     now = invocation.workspace.clock.now()
     if named is None:
         request = TeardownRequested(by="`nyl teardown --all`", at=now, reason="decommission")
@@ -149,7 +150,8 @@ def _request_in_memory(
     facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
     units = requested_units(ledger, named)
-    # The source may protect a unit although the state does not, with a Terragrunt exclusion or a newer Retain.
+    # The source may protect a unit in a way that the state does not record: Terragrunt may exclude the unit, or
+    # `deletionPolicy: Retain` may have been committed after the last reconcile.
     apply_protections(lifecycle, ledger, environment, recorded_units, intent)
     request_teardown(lifecycle, ledger, units, intent)
     return lifecycle
@@ -158,7 +160,7 @@ def _request_in_memory(
 def _wait_warnings(
     environment: str, deletions: Deletions, named: frozenset[str] | None, revision: str | None
 ) -> list[Diagnostic]:
-    """Warn about the teardowns that would wait, except those that only follow another one of this request."""
+    """Warn about the teardowns that would wait, unless they only wait for an earlier teardown of the same command."""
     quoted_revision = revision and shlex.quote(revision)
     teardown = command("teardown", environment, all=named is None, unit=sorted(named or ()), source=quoted_revision)
     queued = queued_deletions(deletions.record.decisions)
