@@ -85,14 +85,14 @@ class ForeignDependents:
         a preview, because anyone's open pull request could otherwise stop a deployment.
         """
         found: list[Dependent] = []
-        for name, state in self._fetched.non_previews.items():
+        for name, state in self._project_states.non_previews.items():
             if name == self.environment:
                 continue
             if isinstance(state, NylError):
                 reason = state.diagnostic.message.rstrip(".")
                 found.append(Dependent(None, name, reason))
             else:
-                found += [_recorded_dependent(user, name, state) for user in self._users(state, unit)]
+                found += [_recorded_dependent(consumer, name, state) for consumer in self._consumers_in(state, unit)]
         return with_readers(found, self._declared_readers(unit))
 
     def persistent_users(self, unit: str, kinds: RecordedKinds) -> Iterator[Dependent]:
@@ -102,11 +102,11 @@ class ForeignDependents:
         have neither Retain nor a teardown. If `prod/data` has Retain and depends on such a script, `prod/ready`, which
         uses the unit, this yields `prod/data` but not `prod/ready`.
         """
-        for environment, names in self._names.items():
+        for environment, lookup in self._name_lookups.items():
             if environment == self.environment:
                 continue
-            state = names.state
-            direct_users = state.desired.keys() & self._users(state, unit)
+            state = lookup.state
+            direct_users = state.desired.keys() & self._consumers_in(state, unit)
             if not direct_users:
                 continue
             retention = Retention(state.desired, kinds)
@@ -116,7 +116,8 @@ class ForeignDependents:
 
     def previews(self, unit: str) -> tuple[str, ...]:
         """Return the previews that may use a unit."""
-        return tuple(preview.environment for preview in self._fetched.previews if self._users(preview, unit))
+        states = self._project_states.previews
+        return tuple(state.environment for state in states if self._consumers_in(state, unit))
 
     @property
     def is_for_preview(self) -> bool:
@@ -127,7 +128,7 @@ class ForeignDependents:
         """Return whether a dependent stays in its own environment: it is still selected there, or Retain keeps it."""
         if user.environment is None or user.unit is None:
             return False
-        state = self._fetched.non_previews.get(user.environment)
+        state = self._project_states.non_previews.get(user.environment)
         if not isinstance(state, StateSnapshot):
             return False
         document = state.desired.get(user.unit)
@@ -140,13 +141,13 @@ class ForeignDependents:
         """Return a unit's producers in other environments, except those that are gone or have Retain."""
         found = []
         consumer_commits = _deployed_commits(document, observed)
-        for used in producers_of(document, observed):
-            if used.environment is None or used.environment == self.environment:
+        for producer in producers_of(document, observed):
+            if producer.environment is None or producer.environment == self.environment:
                 continue
             # A producer whose state cannot be read may still exist.
-            if isinstance(self._fetched.non_previews.get(used.environment), NylError):
-                found.append(f"{used.environment}/{used.unit}")
-            found += self._recorded_producers(self.identify(used), consumer_commits)
+            if isinstance(self._project_states.non_previews.get(producer.environment), NylError):
+                found.append(f"{producer.environment}/{producer.unit}")
+            found += self._recorded_producers(self.identify(producer), consumer_commits)
         return tuple(dict.fromkeys(found))
 
     def identify(self, producer: Producer) -> Producer:
@@ -156,34 +157,35 @@ class ForeignDependents:
         """
         if producer.uid is not None:
             return producer
-        for names in self._names.values():
-            # Only the entry's environment counts, under any of its names, and only if it no longer records the unit.
-            if producer.environment not in names.environment_names or producer.unit in names.state.desired:
+        for lookup in self._name_lookups.values():
+            if producer.environment not in lookup.environment_names:  # its present and former names
                 continue
-            for former in reversed(former_units(names.state)):
+            if producer.unit in lookup.state.desired:
+                continue
+            for former in reversed(former_units(lookup.state)):
                 if former.moved_to is not None and producer.unit in former.names:
                     return replace(producer, uid=former.unit.uid)
         return producer
 
-    def _recorded_producers(self, used: Producer, consumer_commits: Set[str]) -> Iterator[str]:
+    def _recorded_producers(self, producer: Producer, consumer_commits: Set[str]) -> Iterator[str]:
         """Yield the addresses under which other environments record a producer that they may tear down."""
         # The producer may have been renamed or moved since, so every environment is searched.
-        for environment, names in self._names.items():
+        for environment, lookup in self._name_lookups.items():
             if environment == self.environment:
                 continue
-            for unit in sorted(names.used_as(used, consumer_commits)):
-                if _may_be_torn_down(names.state.desired.get(unit)):
+            for unit in sorted(lookup.used_as(producer, consumer_commits)):
+                if _may_be_torn_down(lookup.state.desired.get(unit)):
                     yield f"{environment}/{unit}"
 
-    def _users(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
-        names = self._names.get(self.environment)
-        return _references_to(state, self.environment, unit, names=names, identify=self.identify)
+    def _consumers_in(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
+        lookup = self._name_lookups.get(self.environment)
+        return _references_to(state, self.environment, unit, names=lookup, identify=self.identify)
 
     def _declared_readers(self, unit: str) -> Iterator[Dependent]:
         """Yield the declared units of other environments that name the unit's directory."""
         workspace = self.states.workspace
-        own = self._names.get(self.environment)
-        document = own.state.desired.get(unit) if own else None
+        lookup = self._name_lookups.get(self.environment)
+        document = lookup.state.desired.get(unit) if lookup else None
         commit = workspace.updated_merge or workspace.head
         if document is None or commit is None:
             return
@@ -201,8 +203,9 @@ class ForeignDependents:
         for other in others:
             for reader in edges.readers(other, directory):
                 # `derived` has the units that nyl has matched to the reader's directories. A deployment records them
-                # like `dependsOn` entries, so `_users` finds such a reader in its state.
-                if UnitAddress(unit, self.environment) not in reader.derived:
+                # like `dependsOn` entries, so `_consumers_in` finds such a reader in its state.
+                is_matched_to_unit = UnitAddress(unit, self.environment) in reader.derived
+                if not is_matched_to_unit:
                     yield Dependent(reader.name, other.name, directory=directory)
 
     def _others_that_name_directories(self, project: Project) -> list[Environment]:
@@ -216,35 +219,28 @@ class ForeignDependents:
         return found
 
     @cached_property
-    def _names(self) -> Mapping[str, RecordedNames]:
+    def _name_lookups(self) -> Mapping[str, RecordedNames]:
         """The names of each environment whose state is readable, and of its units.
 
         Its `used_as` maps a consumer's recorded producer to the names that the state has for that unit today.
         """
-        states = self._fetched.non_previews
+        states = self._project_states.non_previews
         readable = {name: state for name, state in states.items() if not isinstance(state, NylError)}
         return {name: RecordedNames(state, self.states.workspace) for name, state in readable.items()}
 
     @cached_property
-    def _fetched(self) -> _ProjectStates:
+    def _project_states(self) -> _ProjectStates:
         non_previews = [each for _, each in sorted(self.environments.items()) if not each.is_preview]
         has_templates = self.states.workspace.worktree.has_templates
-        is_alone = len(non_previews) < 2 and not has_templates
-        if self.is_for_preview or is_alone:
+        is_only_environment = len(non_previews) < 2 and not has_templates
+        if self.is_for_preview or is_only_environment:
             return _ProjectStates()
         if not self.is_dry_run:
             # Another environment may have deployed a consumer since the last fetch.
             self.states.invalidate()
         self.states.batch_all()
 
-        previews: Sequence[StateSnapshot] = ()
-        has_state_in_project_repository = any(each.state.repository is None for each in non_previews)
-        previews_need_no_further_fetch = not self.is_dry_run and has_state_in_project_repository
-        # Previews outlive their EnvironmentTemplate, so they are also read whenever that takes no further fetch. Their
-        # states are in the project's repository.
-        if has_templates or previews_need_no_further_fetch:
-            previews = self.states.readable_previews()
-
+        previews = self._read_previews(non_previews, has_templates=has_templates)
         snapshots: dict[str, StateSnapshot | NylError] = {}
         for name, result in self.states.read_all(non_previews).items():
             if isinstance(result, NylError):
@@ -254,12 +250,22 @@ class ForeignDependents:
                 snapshots[name] = snapshot
         return _ProjectStates(snapshots, previews)
 
+    def _read_previews(self, non_previews: Sequence[Environment], *, has_templates: bool) -> Sequence[StateSnapshot]:
+        if has_templates:
+            return self.states.readable_previews()
+        # A preview can outlive its EnvironmentTemplate, but is then read only if that takes no further fetch. Its state
+        # is in the project's repository, which a real run fetches anyway if another environment's state is there too.
+        has_state_in_project_repository = any(each.state.repository is None for each in non_previews)
+        if has_state_in_project_repository and not self.is_dry_run:
+            return self.states.readable_previews()
+        return ()
+
 
 def recorded_needs(
     desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit], identify: Identify | None = None
 ) -> Needs:
     """Return the recorded units that each unit may use, through references, `dependsOn`, directories or resources."""
-    by_uid = {document.unit.uid: name for name, document in desired.items() if document.unit.uid}
+    name_by_uid = {document.unit.uid: name for name, document in desired.items() if document.unit.uid}
     known_names = {each for name, document in desired.items() for each in (name, *former_names(document))}
 
     def local_name(producer: Producer, environment: str) -> str | None:
@@ -269,32 +275,39 @@ def recorded_needs(
         # this environment has or had that name.
         if identify is not None and producer.unit in known_names:
             producer = identify(producer)
-        return by_uid.get(producer.uid or "")
+        return name_by_uid.get(producer.uid or "")
 
     needs = {}
     for name, document in desired.items():
         producers = producers_of(document, observed.get(name))
         used = {local_name(producer, document.unit.environment) for producer in producers}
-        directories = _listed_in(DEPENDENCY_DIRECTORIES, document, observed.get(name))
-        if directories:
-            used |= {other for other, producer in desired.items() if _directory_of(producer) in directories}
-        resources = _listed_in(DEPENDENCY_RESOURCES, document, observed.get(name))
-        if resources:
-            used |= {other for other, each in desired.items() if resources & _claimed(each, observed.get(other))}
+        used.update(_units_read_by(name, desired, observed))
         used.discard(name)
         needs[name] = frozenset(need for need in used if need and need in desired)
     return needs
+
+
+def _units_read_by(reader: str, desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit]) -> set[str]:
+    """Return the units whose directory or claimed resources appear in a reader's recorded spec."""
+    found: set[str] = set()
+    directories = _listed_in(DEPENDENCY_DIRECTORIES, desired[reader], observed.get(reader))
+    if directories:
+        found |= {name for name, unit in desired.items() if _directory_of(unit) in directories}
+    resources = _listed_in(DEPENDENCY_RESOURCES, desired[reader], observed.get(reader))
+    if resources:
+        found |= {name for name, unit in desired.items() if resources & _claimed_resources(unit, observed.get(name))}
+    return found
 
 
 def declared_readers(
     workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit, observed: ObservedUnit | None
 ) -> list[Dependent]:
     """Return the declared units that name a resource or the directory of a leaving unit of their own environment."""
-    resources = _claimed(document, observed)
+    resources = _claimed_resources(document, observed)
     return [*_resource_readers(prepared, resources), *_directory_readers(workspace, prepared, document)]
 
 
-def _claimed(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
+def _claimed_resources(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
     """Return the resources that a unit claims."""
     confirmed = observed.claims if observed else None
     return {*(document.claims or ()), *(confirmed or ())}
@@ -372,24 +385,28 @@ def _references_to(
     # Code written for nyl 0.1.0 imports this function as `references_to`, and passes that state as `producer`.
     if names is None and producer is not None:
         names = RecordedNames(producer)
-    recorded = names.state.desired.get(unit) if names else None
-    directory = _directory_of(recorded) if recorded else None
-    resources = _claimed(recorded, names.state.observed.get(unit)) if names and recorded else set()
+    directory: str | None = None
+    resources: set[str] = set()
+    if names is not None and unit in names.state.desired:
+        recorded = names.state.desired[unit]
+        directory = _directory_of(recorded)
+        resources = _claimed_resources(recorded, names.state.observed.get(unit))
+
     found = set()
-    for document, observed in _possible_units(state):
-        if directory in _listed_in(DEPENDENCY_DIRECTORIES, document, observed):
-            found.add(document.unit.name)
-        if resources & _listed_in(DEPENDENCY_RESOURCES, document, observed):
-            found.add(document.unit.name)
-        consumer_commits = _deployed_commits(document, observed)
-        for used in producers_of(document, observed):
+    for consumer, observed in _recorded_and_started_units(state):
+        if directory in _listed_in(DEPENDENCY_DIRECTORIES, consumer, observed):
+            found.add(consumer.unit.name)
+        if resources & _listed_in(DEPENDENCY_RESOURCES, consumer, observed):
+            found.add(consumer.unit.name)
+        consumer_commits = _deployed_commits(consumer, observed)
+        for used in producers_of(consumer, observed):
             if names is None:
                 is_used = (used.environment, used.unit) == (environment, unit)
             else:
                 # The consumer may know the unit by a name that it had before a rename or a move.
                 is_used = unit in names.used_as(identify(used), consumer_commits)
             if is_used:
-                found.add(document.unit.name)
+                found.add(consumer.unit.name)
     return tuple(sorted(found))
 
 
@@ -431,7 +448,7 @@ def _deployed_versions(document: DesiredUnit, observed: ObservedUnit | None) -> 
     return document, last_success(document, observed) or document
 
 
-def _possible_units(state: StateSnapshot) -> Iterator[tuple[DesiredUnit, ObservedUnit | None]]:
+def _recorded_and_started_units(state: StateSnapshot) -> Iterator[tuple[DesiredUnit, ObservedUnit | None]]:
     """Yield the recorded units, and those that a live or killed run has started but not yet recorded."""
     for name, document in state.desired.items():
         yield document, state.observed.get(name)

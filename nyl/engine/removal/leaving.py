@@ -58,8 +58,6 @@ from nyl.state.model.documents import (
 from nyl.units.driver import TeardownOrder
 from nyl.units.outcomes import Failed, FailureCategory, Removed, Uncertain, Waiting
 
-_LEAVING = (LifecycleState.ACTIVE, LifecycleState.DELETING)
-
 
 class Settlement(Struct, frozen=True):
     """The result of `settle_units`, which matches the recorded units to the ownership set."""
@@ -75,7 +73,7 @@ class Settlement(Struct, frozen=True):
 
     def having(self, change: LifecycleChange) -> tuple[str, ...]:
         """Return the sorted names of the units with this change."""
-        return tuple(sorted(name for name, move in self.moves.items() if move.change is change))
+        return tuple(sorted(name for name, transition in self.moves.items() if transition.change is change))
 
 
 class TeardownRecord(Struct):
@@ -142,19 +140,20 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
             # A script is torn down with its last successful spec. A failed one may name someone else's resources.
             document = for_teardown(document, ledger.observed_of(name))
             effect = kinds.leaving_effect(document)
-        move = decide_lifecycle(document, declared_kind, effect)
-        move = with_successor(move, _successor(ledger, name))
-        if move.change is LifecycleChange.KEPT:
+        transition = decide_lifecycle(document, declared_kind, effect)
+        transition = with_successor(transition, _successor_address(ledger, name))
+        if transition.change is LifecycleChange.KEPT:
             continue
         # A run with --unit must not start the deletion of units that it was not asked about.
-        if not deletes and move.change not in RETURNS:
+        has_returned = transition.change in RETURNS
+        if not deletes and not has_returned:
             continue
-        moves[name] = move
+        moves[name] = transition
         before[name] = document
-        if move.document is None:
+        if transition.document is None:
             ledger.drop(name)
         else:
-            ledger.desired[name] = move.document
+            ledger.desired[name] = transition.document
     return Settlement(owned, moves, before, _units_with_changed_policy(ledger))
 
 
@@ -184,7 +183,7 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
     return updated
 
 
-def _successor(ledger: Ledger, name: str) -> str | None:
+def _successor_address(ledger: Ledger, name: str) -> str | None:
     """Return the address of the unit whose resources a leaving unit's teardown would probably destroy.
 
     This *successor* is typically the same unit under a new name. While it is recorded, --allow-teardown skips the
@@ -222,9 +221,9 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
         return with_teardown_request(document, intent, effect)
     # A request would override the successor's protection and destroy its resources. The unit is therefore only marked
     # as deleting, as if the source had removed it.
-    move = decide_lifecycle(document, owned=None, effect=effect)
-    move = with_successor(move, successor.address)
-    return move.document or document
+    transition = decide_lifecycle(document, owned=None, effect=effect)
+    transition = with_successor(transition, successor.address)
+    return transition.document or document
 
 
 # Classify a recorded unit
@@ -287,17 +286,17 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
     """Return the desired documents after importing dead runs, but before applying `settlement`."""
-    takeover = ledger.takeover
+    changed_by_dead_runs = ledger.takeover.touched
+    torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
     found = dict(ledger.snapshot.desired)
     newly_leaving = settlement.having(LifecycleChange.LEFT)
     # `touched` has the units that the import changed. The newly leaving ones count too, because one that a hotfix
     # lacked is stored as a tombstone. `settlement.before` has it as an active unit, which `find_leaving` lists.
-    for name in takeover.touched.union(newly_leaving):
+    for name in changed_by_dead_runs.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
             found[name] = document
-    # The snapshot still has the units that a dead run tore down.
-    for name in takeover.removed & ledger.dropped:
+    for name in torn_down_by_dead_runs:
         found.pop(name, None)
     return found
 
@@ -316,7 +315,7 @@ def find_leaving(
     for name, document in sorted(desired.items()):
         if name in owned or document.unit.uid is None:
             continue
-        if document.lifecycle in _LEAVING:
+        if document.lifecycle in (LifecycleState.ACTIVE, LifecycleState.DELETING):
             leaving.append(Leaving(name, why(name), effect(document)))
     return tuple(leaving)
 
@@ -344,11 +343,11 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
     requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
     units = "other units" if requested else "units"
-    advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
-    option = "pass --fail-on-leaving to plan to make removals fail a pipeline"
+    restore_advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
+    option_advice = "pass --fail-on-leaving to plan to make removals fail a pipeline"
     # People mostly see this warning because they have passed that option, so their text omits it.
-    choice = f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
-    restore = Sentence(Phrase(f"{advice}; {option}", for_people=choice))
+    friendly = f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
+    restore = Sentence(Phrase(f"{restore_advice}; {option_advice}", for_people=friendly))
     if not requested:
         return restore
     finish = Sentence(
@@ -379,7 +378,7 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
             return Checkpoint(observed, work=Work.TEARDOWN, removed=True, incomplete=incomplete, confirmed=confirmed)
         case Waiting():
             earlier_wait = recorded.teardown if recorded else None
-            wait = _wait(facts, outcome, earlier_wait, ended.ended_at)
+            wait = _wait_record(facts, outcome, earlier_wait, ended.ended_at)
             return Checkpoint(ObservedUnit(document.unit, receipt, teardown=wait), work=Work.TEARDOWN)
         case Failed() | Uncertain():
             return condition_checkpoint(facts, document, outcome, recorded, ended.ended_at, Work.TEARDOWN)
@@ -397,7 +396,9 @@ def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | No
     if not isinstance(outcome, Failed):
         return ended
     is_failed_plan = outcome.category is FailureCategory.EXECUTION and not outcome.started
-    if not is_failed_plan or not ended.started.unit.supports_policies:
+    if not is_failed_plan:
+        return ended
+    if not ended.started.unit.supports_policies:
         return ended
     # An earlier attempt has destroyed some resources, and the record must keep saying so.
     if is_partly_removed(document, observed):
@@ -459,11 +460,11 @@ def _confirmed_by(document: DesiredUnit) -> str:
     return f"confirmed by {request.by}"
 
 
-def _wait(facts: RunFacts, outcome: Waiting, before: TeardownWait | None, now: Instant) -> TeardownWait:
-    """Return the record of a teardown that continues in a later run. `before` is its previous record."""
-    if before is None:
+def _wait_record(facts: RunFacts, outcome: Waiting, previous: TeardownWait | None, now: Instant) -> TeardownWait:
+    """Return the record of a teardown that continues in a later run. `previous` is its previous record."""
+    if previous is None:
         return TeardownWait(facts.run, now, outcome.reason, outcome.progress)
     # A new record names this run, so every run would write a state commit although nothing has changed.
-    if (before.reason, before.progress) == (outcome.reason, outcome.progress):
-        return before
-    return TeardownWait(facts.run, before.since, outcome.reason, outcome.progress)
+    if (previous.reason, previous.progress) == (outcome.reason, outcome.progress):
+        return previous
+    return TeardownWait(facts.run, previous.since, outcome.reason, outcome.progress)

@@ -49,7 +49,7 @@ _SHARED_FIX = (
 )
 
 
-class _LoadedTeardown(Struct, frozen=True):
+class _LoadedCandidate(Struct, frozen=True):
     unit: RecordedUnit
     must_succeed: bool
     """False for a failed attempt. If its teardown fails too, the unit is still removed, with a warning."""
@@ -71,7 +71,7 @@ class PreviewTeardowns(Struct, dict=True):
     doubtful: dict[str, NylError] = {}
     """The Commands that prevent the preview's removal, because nyl cannot determine whose resources they delete."""
     _observed: dict[str, ObservedUnit | None] = {}
-    _teardowns: dict[str, list[_LoadedTeardown]] = {}
+    _teardowns: dict[str, list[_LoadedCandidate]] = {}
     _leftovers: dict[str, list[str]] = {}
     """Unit -> why resources may remain after its teardowns."""
 
@@ -88,19 +88,19 @@ class PreviewTeardowns(Struct, dict=True):
             return False
         failed_attempts = attempts_of(document, observed).versions
         try:
-            reason = self._reason_to_skip(document, recorded=document)
+            recorded_reason = self._reason_to_skip(document, recorded=document)
             attempt_reasons = [self._reason_to_skip(attempt, recorded=document) for attempt in failed_attempts]
         except NylError:
             return False  # `read` reports the missing commit
-        if not reason:
+        if not recorded_reason:
             return False
-        if error := self._doubt_error(document, reason):
+        if error := self._doubt_error(document, recorded_reason):
             self.doubtful[name] = error
             return False
         # A release would leave behind the resources of any attempt that are the preview's own.
         if not all(attempt_reasons):
             return False
-        self._warn(document, f"was removed without a teardown, because {reason}")
+        self._warn(document, f"was removed without a teardown, because {recorded_reason}")
         return True
 
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
@@ -111,10 +111,7 @@ class PreviewTeardowns(Struct, dict=True):
             try:
                 found[name] = self._load(self.corrected.get(name, document), recorded=document)
                 if document.unit.kind == SCRIPT_KIND:
-                    self._teardowns[name] = [
-                        _LoadedTeardown(self._load(each.document, recorded=document), each.must_succeed)
-                        for each in self._select_teardowns(document)
-                    ]
+                    self._teardowns[name] = self._load_candidates(document)
             except NylError as error:
                 found[name] = error
         return found
@@ -131,22 +128,23 @@ class PreviewTeardowns(Struct, dict=True):
         name = document.unit.name
         if document.unit.kind != SCRIPT_KIND:
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
-        teardowns = self._teardowns[name]
+        candidates = self._teardowns[name]
         leftovers = self._leftovers.get(name, [])
+        # There is nothing to combine, so the driver's outcome is returned unchanged.
+        if len(candidates) == 1 and candidates[0].must_succeed and not leftovers:
+            only = candidates[0].unit
+            return self.executor.tear_down(only, only.document, receipt, order, allowed)
+
         failure: Failed | None = None
-        for teardown in teardowns:
-            candidate = teardown.unit.document
-            outcome = self.executor.tear_down(teardown.unit, candidate, receipt, order, allowed)
-            # There is nothing to combine, so the driver's outcome is returned unchanged.
-            if len(teardowns) == 1 and teardown.must_succeed and not leftovers:
-                return outcome
-            # An uncertain or unfinished teardown must not be reported as a removal.
-            if not isinstance(outcome, Failed | Removed):
-                return outcome
+        for candidate in candidates:
+            outcome = self.executor.tear_down(candidate.unit, candidate.unit.document, receipt, order, allowed)
             if isinstance(outcome, Removed):
                 continue
-            problem = f"the teardown of commit {candidate.source_commit[:12]} failed"
-            if teardown.must_succeed:
+            # An uncertain or unfinished teardown must not be reported as a removal.
+            if not isinstance(outcome, Failed):
+                return outcome
+            problem = f"the teardown of commit {candidate.unit.document.source_commit[:12]} failed"
+            if candidate.must_succeed:
                 message = f"{problem}, so its resources may remain: {outcome.message}"
                 # `started` keeps the unit's teardown in progress, even if this one failed before its first step.
                 failure = replace(outcome, message=message, started=True)
@@ -154,7 +152,13 @@ class PreviewTeardowns(Struct, dict=True):
                 leftovers.append(f"{problem}: {outcome.message}")
         return failure or Removed(incomplete="; ".join(leftovers))
 
-    def _select_teardowns(self, document: DesiredUnit) -> list[TeardownVersion]:
+    def _load_candidates(self, document: DesiredUnit) -> list[_LoadedCandidate]:
+        return [
+            _LoadedCandidate(self._load(candidate.document, recorded=document), candidate.must_succeed)
+            for candidate in self._select_candidates(document)
+        ]
+
+    def _select_candidates(self, document: DesiredUnit) -> list[TeardownVersion]:
         """Return the candidates to run, in order, and warn about the skipped ones. Raises NylError."""
         name = document.unit.name
         if name in self.doubtful:
@@ -163,14 +167,14 @@ class PreviewTeardowns(Struct, dict=True):
         if name in self.corrected:
             self._note_replaced_attempts(unit, self.corrected[name])
             return [TeardownVersion(self.corrected[name])]
-        self._check_readable(document)
+        self._require_declared_states(document)
         selected = []
-        for teardown in versions_to_tear_down(unit, partial(self._has_other_files, document)):
-            commit = teardown.document.source_commit[:12]
-            if reason := self._reason_to_skip(teardown.document, recorded=document):
+        for candidate in versions_to_tear_down(unit, partial(self._has_other_files, document)):
+            commit = candidate.document.source_commit[:12]
+            if reason := self._reason_to_skip(candidate.document, recorded=document):
                 self._warn(document, f"skips the teardown of commit {commit}, because {reason}")
             else:
-                selected.append(teardown)
+                selected.append(candidate)
         return selected
 
     def _doubt_error(self, document: DesiredUnit, reason: str) -> NylError | None:
@@ -178,7 +182,7 @@ class PreviewTeardowns(Struct, dict=True):
         if self.complete_removal is None:
             return None
         # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
-        if not may_be_own(self._teardown_of(document, document.unit, follows_imports=True)):
+        if not may_be_own(self._step_text(document, document.unit, follows_imports=True)):
             return None
         unit = document.unit
         message = (
@@ -209,20 +213,20 @@ class PreviewTeardowns(Struct, dict=True):
         # Claims need no guess. `ClaimGuard` refuses those of a declared environment, even before it has recorded them.
         if "claims" in candidate.spec:
             return None
-        teardown = self._teardown_of(candidate, recorded.unit)
+        steps = self._step_text(candidate, recorded.unit)
         # Closing a pull request must not delete a resource of a declared environment. `may_have_owner` only checks
         # whether their states are worth a fetch.
-        if may_have_owner(teardown):
-            owner = owner_of(teardown, self._declared_commands)
+        if may_have_owner(steps):
+            owner = owner_of(steps, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
         # A push often fails because it names a resource that already exists. A failed attempt that changed the teardown
         # is therefore trusted only if the new one contains or reads the preview's name.
-        if may_be_foreign(teardown, recorded):
+        if may_be_foreign(steps, recorded):
             return "it does not mention the preview's name"
         return None
 
-    def _teardown_of(self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False) -> Teardown:
+    def _step_text(self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False) -> Teardown:
         """Return a candidate with the lines of its files that may read a variable, for `rules.previews`."""
         script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
         files = self._named_files(candidate, follows_imports=follows_imports)
@@ -245,8 +249,8 @@ class PreviewTeardowns(Struct, dict=True):
         # `NamedFiles` would count the files of `verify` together with those of `teardown`.
         spec = {field: value for field, value in candidate.resolved_spec.items() if field != "verify"}
         tree, project = self.executor.recorded.project_directory(candidate)
-        declared = [rooted(project, file.path) for file in candidate.inputs.files if not file.unused]
-        return NamedFiles(spec, tree, project, declared, follows_imports)
+        input_files = [rooted(project, file.path) for file in candidate.inputs.files if not file.unused]
+        return NamedFiles(spec, tree, project, input_files, follows_imports)
 
     def _load(self, candidate: DesiredUnit, recorded: DesiredUnit) -> RecordedUnit:
         """Load a candidate's driver and files, with the unit's current identity and deletion. Raises NylError."""
@@ -256,9 +260,12 @@ class PreviewTeardowns(Struct, dict=True):
             raise found
         return found
 
-    def _check_readable(self, document: DesiredUnit) -> None:
+    def _require_declared_states(self, document: DesiredUnit) -> None:
         """Raise if a declared environment's state is unreadable, unless claims or the preview's name show the owner."""
-        if "claims" in document.spec or not lacks_own_name(self._teardown_of(document, document.unit)):
+        if "claims" in document.spec:
+            return
+        mentions_preview = not lacks_own_name(self._step_text(document, document.unit))
+        if mentions_preview:
             return
         for name, state in self._declared_states.items():
             if isinstance(state, NylError):

@@ -77,7 +77,7 @@ def check_removals(
         updated = kinds.with_policy(document, policies[name])
         last_declared_at = None
         if forks is not None:
-            last_declared_at = _decide_to_spare(prepared, ledger, forks, kinds, updated)
+            last_declared_at = _commit_if_spared(prepared, ledger, forks, kinds, updated)
         if last_declared_at:
             updated = mark_retained(updated, last_declared_at)
             # A unit without a teardown leaves the user nothing to decide, so it needs no warning. Nor does one whose
@@ -100,10 +100,10 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         # A requested or started teardown no longer follows the source. Nor does a tombstone, unless it is spared.
         if not follows_source(document):
             continue
-        since = spared_since(document)
-        if since is None:
+        last_declared_at = spared_since(document)
+        if last_declared_at is None:
             leaving[name] = document
-        elif forks is not None and forks.removes(document, since):
+        elif forks is not None and forks.removes(document, last_declared_at):
             # An earlier run spared the unit, but this commit has removed it, so it leaves like an active one.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
@@ -120,34 +120,17 @@ def _newest_policies(
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
-def _decide_to_spare(
+def _commit_if_spared(
     prepared: PreparedEnvironment, ledger: Ledger, forks: Forks, kinds: RecordedKinds, document: DesiredUnit
 ) -> str | None:
     """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
 
     A hotfix lacks every unit that was added after its branch point. Deploying it must not tear those down.
     """
-    name = document.unit.name
-    observed = ledger.observed_of(name)
-    stored = ledger.desired_of(name)
-    # It was spared before, and the source commit has removed it since.
-    if stored is not None and is_tombstone(stored):
+    if not _can_be_spared(prepared, ledger, document):
         return None
-    # A retained unit is kept anyway, and one that never started has nothing to lose.
-    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
-        return None
-
-    declared_at = document.source_commit
-    record = ledger.snapshot.environment_record
-    if record is not None:
-        is_deleting = document.deletion is not None
-        # A run at this commit has already decided to delete the unit, and deciding again would deepen a shallow clone.
-        if is_deleting and record.source_commit == prepared.source.commit:
-            return None
-        # The unit's own commit is that of its last change, and may precede a removal that was reverted.
-        if not is_deleting and name in record.ownership:
-            declared_at = record.source_commit
-
+    declared_at = _last_declaring_commit(ledger, document)
+    observed = ledger.observed_of(document.unit.name)
     driver = kinds.driver_of(document.unit)
     # A rollback to an ancestor spares only a unit with `forwardOnly`, such as a migration. The first argument is the
     # declared spec, which a leaving unit does not have.
@@ -155,6 +138,30 @@ def _decide_to_spare(
     if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
         return declared_at
     return None
+
+
+def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: DesiredUnit) -> bool:
+    name = document.unit.name
+    observed = ledger.observed_of(name)
+    stored = ledger.desired_of(name)
+    # It was spared before, and the source commit has removed it since.
+    if stored is not None and is_tombstone(stored):
+        return False
+    # A retained unit is kept anyway, and one that never started has nothing to lose.
+    if policy_of(document.resolved_spec) is DeletionPolicy.RETAIN or not may_exist(document, observed):
+        return False
+    # A run at this commit has already decided to delete the unit, and deciding again would deepen a shallow clone.
+    is_already_decided = document.deletion is not None and _deployed_commit(ledger) == prepared.source.commit
+    return not is_already_decided
+
+
+def _last_declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
+    """Return the last deployed commit that is known to have declared a leaving unit."""
+    last_run = ledger.snapshot.environment_record
+    # The unit's own commit is that of its last change, and may precede a removal that was reverted.
+    if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
+        return last_run.source_commit
+    return document.source_commit
 
 
 def _deployed_commit(ledger: Ledger) -> str | None:
@@ -286,10 +293,10 @@ class RemovalEvidence:
 
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
-        history_contains_retain = partial(self._history.inherited, unit)
+        has_inherited_retain = partial(self._history.inherited, unit)
         # A Retain in any of these commits applies, unless a later one that contains it has changed it to Teardown. The
         # result is otherwise None if a declaration has no readable policy.
-        policy = decide_policy(newest_policies, [(document.source_commit, recorded_policy)], history_contains_retain)
+        policy = decide_policy(newest_policies, [(document.source_commit, recorded_policy)], has_inherited_retain)
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
         if policy is not None:
@@ -306,14 +313,14 @@ class RemovalEvidence:
         with Retain, and the next deletes it. Raises if such a declaration is unreadable.
         """
         unit = document.unit
-        for name in former_names(document):
-            for commit, declaration in self._restored_declarations(document, name):
+        for former_name in former_names(document):
+            for commit, declaration in self._restored_declarations(document, former_name):
                 unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
                 if unreadable is not None:
                     raise self._unreadable_error(unit.name, unreadable)
                 if declaration.policy is DeletionPolicy.RETAIN:
                     return True
-            filtered = next(self._files.filtered_declarations(unit.kind, name), None)
+            filtered = next(self._files.filtered_declarations(unit.kind, former_name), None)
             if filtered is not None:
                 raise self._unreadable_error(unit.name, filtered)
         return False
@@ -325,17 +332,18 @@ class RemovalEvidence:
         for commit, declaration in lineage.newest.items():
             # The search follows renames, so it also finds `db` itself, or another unit that was renamed from `old`. A
             # commit that still declares `db` has not reverted the rename.
-            if declaration.name != name and self._history.selected(document.unit, commit) is not None:
+            has_other_name = declaration.name != name
+            if has_other_name and self._history.selected(document.unit, commit) is not None:
                 continue
             # A name that was already declared when `db` was deployed has not been restored by a revert.
-            if self._recorded_commit_has(document, name) or self._recorded_commit_has(document, declaration.name):
+            if self._was_declared(document, name) or self._was_declared(document, declaration.name):
                 continue
             # A Retain from before the rename may have been removed on purpose since.
             precedes_rename = self._history.merge_base(document.source_commit, commit) == commit
             if not precedes_rename:
                 yield commit, declaration
 
-    def _recorded_commit_has(self, document: DesiredUnit, name: str) -> bool:
+    def _was_declared(self, document: DesiredUnit, name: str) -> bool:
         renamed = replace(document, unit=replace(document.unit, name=name))
         return self._recorded_declaration(renamed) is not None
 
@@ -343,18 +351,18 @@ class RemovalEvidence:
         """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
         declaration = lineage.newest.get(self._commit)
         if declaration is None:  # the commit seems to have deleted the unit
-            yield from self._possible_declarations(document, lineage)
-            yield from self._lost_groups(document)
+            yield from self._unreadable_declarations(document, lineage)
+            yield from self._unreadable_groups(document)
         elif not declaration.selected:  # the environment's selector does not match its labels
             yield from self._unreadable_former_file(document, declaration)
-            yield from self._lost_groups(document)
+            yield from self._unreadable_groups(document)
         else:  # it is selected, but may be disabled
             yield from self._skipped_groups()
             # The values of a group can only enable a unit through a template.
             if declaration.templated:
-                yield from self._lost_groups(document)
+                yield from self._unreadable_groups(document)
 
-    def _possible_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
+    def _unreadable_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
         unit = document.unit
         # `foreign` includes the documents of other API groups, whose driver may be missing.
@@ -373,7 +381,11 @@ class RemovalEvidence:
         if recorded is None or recorded.file == deselected.file:
             return
         # The deselected document may be another environment's new unit, while this one is still in its old file.
-        unreadable = self._files.unreadable(recorded.file, self._files_at(document.source_commit))
+        yield from self._if_unreadable(recorded.file, before=self._files_at(document.source_commit))
+
+    def _if_unreadable(self, file: str, before: CommitFiles) -> Iterator[Unreadable]:
+        """Yield a file that had a declaration in `before`, if the file has become invalid, encoded or a link since."""
+        unreadable = self._files.unreadable(file, before)
         if unreadable is not None:
             yield unreadable
 
@@ -386,9 +398,7 @@ class RemovalEvidence:
     def _last_files_and_destinations(self, unit: UnitIdentity, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the unreadable files that last declared a unit, and those that its declaration may have moved into."""
         for commit, declaration in lineage.newest.items():
-            unreadable = self._files.unreadable(declaration.file, self._files_at(commit))
-            if unreadable is not None:
-                yield unreadable
+            yield from self._if_unreadable(declaration.file, before=self._files_at(commit))
         for declaring_commit, removing_commit in lineage.removals:
             last = lineage.newest[declaring_commit]
             before = self._files_at(declaring_commit)
@@ -398,19 +408,20 @@ class RemovalEvidence:
     def _possible_files_without_history(self, document: DesiredUnit) -> Iterator[Unreadable]:
         """Yield the files that may declare a unit which the history lacks, as after a rollback or a force push."""
         unit = document.unit
-        recorded = document.source_commit
+        recorded_commit = document.source_commit
         declaration = self._recorded_declaration(document)
         if declaration is None:
             # Nothing shows where the unit was declared, so any file that nyl cannot read may hold it.
             yield from self._files.encoded_since(None, unit.kind, unit.name)
             for link in self._files.links:
-                if self._link_declares(link, unit) is not False:
+                declares = self._link_declares(link, unit)
+                if declares or declares is None:
                     yield link
             return
         # A rollback precedes the declaration, which therefore cannot have moved into one of the commit's files.
-        is_rollback = self._history.merge_base(recorded, self._commit) == self._commit
-        removals = () if is_rollback else ((recorded, self._commit),)
-        yield from self._last_files_and_destinations(unit, Lineage({recorded: declaration}, removals))
+        is_rollback = self._history.merge_base(recorded_commit, self._commit) == self._commit
+        removals = () if is_rollback else ((recorded_commit, self._commit),)
+        yield from self._last_files_and_destinations(unit, Lineage({recorded_commit: declaration}, removals))
 
     def _encoded_destinations(
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
@@ -465,13 +476,13 @@ class RemovalEvidence:
             if _GROUP in skipped.kinds:
                 yield skipped
 
-    def _lost_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
+    def _unreadable_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
         """Yield the unreadable files that may declare a group of the deployed commit, or of the unit's own commit."""
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
-                yield from self._groups_lost_since(self._files_at(commit))
+                yield from self._groups_unreadable_since(self._files_at(commit))
 
-    def _groups_lost_since(self, before: CommitFiles) -> Iterator[Unreadable]:
+    def _groups_unreadable_since(self, before: CommitFiles) -> Iterator[Unreadable]:
         """Yield the files that may still declare a group which applied to the environment in `before`.
 
         A group that becomes unreadable takes its selector and its values with it, so its units seem to leave.
@@ -479,14 +490,13 @@ class RemovalEvidence:
         environment = before.project.environments.get(self._environment.name, self._environment)
         for name, group in before.project.groups.items():
             has_applied = group.match_labels.items() <= environment.labels.items()
-            if name in self._files.project.groups or not has_applied:
+            is_still_readable = name in self._files.project.groups
+            if is_still_readable or not has_applied:
                 continue
             for skipped in self._skipped_groups():
                 if name in skipped.names:
                     yield skipped
-            unreadable = self._files.unreadable(group.location.file, before)
-            if unreadable is not None:
-                yield unreadable
+            yield from self._if_unreadable(group.location.file, before)
             yield from self._files.filtered_declarations(_GROUP, name)
             # A unit's own commit can be much older, and every secret that was added since would count.
             if before.commit == self._deployed:
@@ -574,17 +584,17 @@ def check_decommission(
     source = _selected_source(workspace, environment, ledger, override)
     commits = _commits_for_teardown_all(remote, environment, ledger, source, override)
     policies_per_commit = [deletion_policies(workspace, environment, commit, documents, deployed) for commit in commits]
-    retained = _retained_elsewhere(workspace, environment, source.commit, documents)
+    retained = _retained_outside_source(workspace, environment, source.commit, documents)
     for document in documents:
         unit = document.unit
         assert unit.uid is not None
-        found = {policies[unit.name] for policies in policies_per_commit}
+        unit_policies = {policies[unit.name] for policies in policies_per_commit}
         # A commit that may not be deployed, such as an unmerged branch, cannot remove the recorded Retain.
         if not source.is_allowed:
-            found.add(policy_of(document.resolved_spec))
-        if unit.name in retained or DeletionPolicy.RETAIN in found:
+            unit_policies.add(policy_of(document.resolved_spec))
+        if unit.name in retained or DeletionPolicy.RETAIN in unit_policies:
             kinds.policies[unit.uid] = DeletionPolicy.RETAIN
-        elif found:
+        elif unit_policies:
             kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
     ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
 
@@ -598,17 +608,17 @@ def current_commits(workspace: Workspace, environment: Environment, ledger: Ledg
     """
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)
-    commits = _available(remote, source.commit)
+    commits = _if_available(remote, source.commit)
     if environment.source.promotion_path:
         head = workspace.head
         if head and head not in commits:
             commits.append(head)
     if commits and source.is_allowed:
-        return _followed_tips(remote, environment, ledger, commits[0]) or commits
-    return commits + _available(remote, _deployed_commit(ledger))
+        return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
+    return commits + _if_available(remote, _deployed_commit(ledger))
 
 
-def _retained_elsewhere(
+def _retained_outside_source(
     workspace: Workspace, environment: Environment, source: str | None, documents: Collection[DesiredUnit]
 ) -> set[str]:
     """Return the units that the checkout retains, and the spared ones that any ref of the environment retains."""
@@ -630,11 +640,11 @@ def _commits_for_teardown_all(
     remote: SourceRemote, environment: Environment, ledger: Ledger, source: _SelectedSource, override: str | None
 ) -> list[str]:
     """Return the commits in which a Retain stops `nyl teardown --all`."""
-    commits = _available(remote, source.commit)
+    commits = _if_available(remote, source.commit)
     # An outdated checkout lacks a Retain that was merged since, but --source asks for exactly one commit.
     follows_branch = source.is_allowed and not override
     if commits and follows_branch:
-        commits += _followed_tips(remote, environment, ledger, commits[0])
+        commits += _newer_branch_tips(remote, environment, ledger, commits[0])
 
     deployed = _deployed_commit(ledger)
     if not deployed or deployed == source.commit:
@@ -647,14 +657,14 @@ def _commits_for_teardown_all(
     return [*commits, deployed]
 
 
-def _available(remote: SourceRemote, commit: str | None) -> list[str]:
+def _if_available(remote: SourceRemote, commit: str | None) -> list[str]:
     """Return a list with the commit, or an empty one if it can no longer be fetched, as after a force push."""
     if commit and remote.has_commit(commit):
         return [commit]
     return []
 
 
-def _followed_tips(remote: SourceRemote, environment: Environment, ledger: Ledger, commit: str) -> list[str]:
+def _newer_branch_tips(remote: SourceRemote, environment: Environment, ledger: Ledger, commit: str) -> list[str]:
     """Return the tips that are ahead of the source commit, if the environment follows a protected branch."""
     is_pinned = environment.source.commit is not None or environment.source.promotion_path is not None
     if is_pinned or environment.allow_unprotected_source:

@@ -52,7 +52,7 @@ from nyl.units.outcomes import Failed, Removed
 
 # A run's result for a unit that it did not start. Any other status is a pending or unfinished teardown. A unit with
 # HAS_PRODUCERS keeps its resources in `nyl teardown --all`, and stays in the state to protect its producers.
-_RESULTS = {
+_RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
     TeardownStatus.HELD: Result.HELD,
@@ -61,7 +61,7 @@ _RESULTS = {
     TeardownStatus.RELEASE: Result.RELEASED,
 }
 # The same for `nyl status`, where a release has yet to happen.
-_STATES = {
+_STATES_BY_STATUS = {
     TeardownStatus.FAILED: UnitState.FAILED,
     TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
     TeardownStatus.HELD: UnitState.HELD,
@@ -226,29 +226,34 @@ class Deletions(Struct, frozen=True, dict=True):
             name for name in self.settlement.having(LifecycleChange.DROPPED) if name not in self.settlement.owned
         )
 
-    def _result(self, name: str, unstarted: str) -> UnitReport:
+    def _result(self, name: str, why_unstarted: str) -> UnitReport:
         """Return a decided unit's row in a run."""
         ended = self.outcome.ended.get(name)
-        decision = self._decision(name)
-        document = self._document(name)
         if ended is not None:
-            return self._finished(ended, decision)
+            return self._finished(ended, self._decision(name))
         if name in self.record.unused:
-            return UnitReport(name, document.unit.kind, Result.REMOVED, detail=_NEVER_RAN)
-        verdict = _RESULTS.get(decision.status, _unfinished_result(document))
-        is_ready = decision.status is TeardownStatus.READY
-        detail = unstarted if is_ready else self.detail_of(name)
-        report = self.recorded_report(name, verdict, detail)
+            return UnitReport(name, self._document(name).unit.kind, Result.REMOVED, detail=_NEVER_RAN)
+        return with_stopped_plan(self._not_started(name, why_unstarted), self.ledger)
+
+    def _not_started(self, name: str, why_unstarted: str) -> UnitReport:
+        """Report a decided unit for which this run started no teardown."""
+        status = self._decision(name).status
+        verdict = _RESULTS_BY_STATUS.get(status, _unfinished_result(self._document(name)))
+        if status is TeardownStatus.READY:
+            report = self.recorded_report(name, verdict, why_unstarted)
+            if not why_unstarted:
+                return report
+            return replace(report, stop=Stop(Cause.RUN_STOPPED, why_unstarted, lifted_by=GrantedOptions()))
+
+        report = self.recorded_report(name, verdict, self.detail_of(name))
         observed = self.observed_of(name)
         condition = observed.condition if observed else None
         if verdict is Result.FAILED and condition is not None:
-            report = replace(report, category=condition.category, retryable=condition.retryable)
+            return replace(report, category=condition.category, retryable=condition.retryable)
         # The exit code of a pending approval would hide that an earlier attempt has unknown effects.
-        if decision.status is TeardownStatus.UNAPPROVED and is_uncertain(observed):
-            report = replace(report, exit=Exit.UNCERTAIN)
-        if is_ready and unstarted:
-            report = replace(report, stop=Stop(Cause.RUN_STOPPED, unstarted, GrantedOptions()))
-        return with_stopped_plan(report, self.ledger)
+        if status is TeardownStatus.UNAPPROVED and is_uncertain(observed):
+            return replace(report, exit=Exit.UNCERTAIN)
+        return report
 
     def _finished(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
         """Report a teardown that this run started."""
@@ -265,9 +270,9 @@ class Deletions(Struct, frozen=True, dict=True):
     def _imported(self, name: str) -> UnitReport:
         observed = self.observed_of(name)
         document = self.ledger.desired_of(name)
-        otherwise = _unfinished_result(document) if document else Result.REMOVED
-        imported = name in self.ledger.takeover.imported
-        report = imported_report(name, self.kind_of(name), observed, otherwise, imported=imported)
+        fallback_verdict = _unfinished_result(document) if document else Result.REMOVED
+        has_imported_result = name in self.ledger.takeover.imported
+        report = imported_report(name, self.kind_of(name), observed, fallback_verdict, imported=has_imported_result)
         if document is None and report.verdict is not Result.IMPORTED:
             report = replace(report, verdict=Result.REMOVED)  # the condition is from before the removal
         return replace(report, run=self.run_of(name))
@@ -287,7 +292,7 @@ class Deletions(Struct, frozen=True, dict=True):
             detail = condition_reason
         else:
             pending = UnitState.TEARING_DOWN if is_in_progress(document) else UnitState.PENDING_TEARDOWN
-            verdict = _STATES.get(decision.status, pending)
+            verdict = _STATES_BY_STATUS.get(decision.status, pending)
             detail = self.detail_of(name) or condition_reason or wait_reason
         if name in running:
             verdict = UnitState.RUNNING
@@ -313,7 +318,8 @@ class Deletions(Struct, frozen=True, dict=True):
         document = self.record.documents.get(name)
         kind = document.unit.kind if document else self.kind_of(name)
         report = UnitReport(name, kind, verdict, detail=detail, run=self.run_of(name), stop=self._stop(name, verdict))
-        tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN and name not in self.record.unused
+        never_ran = name in self.record.unused
+        tears_down = self.record.effects.get(name) is LeavingEffect.TEARDOWN and not never_ran
         if document is None or not tears_down:
             return report
         command = _teardown_command(document)
@@ -329,20 +335,16 @@ class Deletions(Struct, frozen=True, dict=True):
             return None
         hold = hold_stop(self.ledger.snapshot, self.ledger.hold_reason(name))
         if decision is None:  # one of the `kept` units
-            return hold if verdict in (Result.HELD, Action.HELD, UnitState.HELD) else None
+            is_held = verdict in (Result.HELD, Action.HELD, UnitState.HELD)
+            return hold if is_held else None
         if decision.status is TeardownStatus.HELD:
             return replace(hold, defers_teardown=True)
-        is_plan = isinstance(verdict, Action)
-        if decision.stop is not None or is_plan:
+        if decision.stop is not None:
             return decision.stop
-        if observed is None:
+        is_plan = isinstance(verdict, Action)
+        if is_plan or observed is None:
             return None
-        # The decision has no stop, so a reconcile may continue although the unit is uncertain.
-        if observed.condition is not None and verdict is UnitState.UNCERTAIN:
-            return condition_stop(observed.condition, recovers=True)
-        if observed.teardown is not None:
-            return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason)
-        return None
+        return _stop_of_last_attempt(observed, verdict)
 
     def detail_of(self, name: str) -> str:
         """Return the reason for a unit's teardown decision."""
@@ -415,6 +417,15 @@ def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
     return reports
 
 
+def _stop_of_last_attempt(observed: ObservedUnit, verdict: Result | Action | UnitState) -> Stop | None:
+    """Return why a unit's last attempt is unfinished, for a deletion that the next reconcile may continue."""
+    if observed.condition is not None and verdict is UnitState.UNCERTAIN:
+        return condition_stop(observed.condition, recovers=True)
+    if observed.teardown is not None:
+        return Stop(Cause.TEARDOWN_WAIT, observed.teardown.reason)
+    return None
+
+
 def _teardown_command(document: DesiredUnit) -> str:
     """Return a Command's recorded teardown step as the user wrote it, or ''."""
     if document.unit.kind != SCRIPT_KIND:
@@ -437,18 +448,11 @@ def _unfinished_result(document: DesiredUnit) -> Result:
 
 def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) -> UnitReport:
     """Return a decided unit's row in a plan."""
-    record = deletions.record
-    decision = record.decisions[name]
-    document = record.documents[name]
-    effect = record.effects[name]
+    decision = deletions.record.decisions[name]
+    document = deletions.record.documents[name]
+    effect = deletions.record.effects[name]
     verdict = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
-    detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
-    if verdict is Action.BLOCKED:
-        detail = f"{decision.status.value}, waits for an operator: {detail}"
-    if name in record.unused:
-        detail = _NEVER_RAN
-    if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
-        detail = Clauses(detail, how_to_keep(document))
+    detail = _planned_detail(deletions, name, verdict)
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
     # A plan decides as if --allow-teardown were given, but reports the stop of a reconcile without it. Such a
     # reconcile reports an unfinished teardown that the unit waits for before it reports the missing option.
@@ -457,6 +461,20 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
         return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant))
     return report
+
+
+def _planned_detail(deletions: Deletions, name: str, verdict: Action) -> str:
+    """Explain a plan's row: the options that the deletion needs, or else the reason for its decision."""
+    decision = deletions.record.decisions[name]
+    document = deletions.record.documents[name]
+    detail = _required_options(decision, document, deletions.ledger.observed_of(name)) or deletions.detail_of(name)
+    if verdict is Action.BLOCKED:
+        detail = f"{decision.status.value}, waits for an operator: {detail}"
+    if name in deletions.record.unused:
+        detail = _NEVER_RAN
+    if deletions.overrides_declaration(name) and how_to_keep(document) not in clauses_of(detail):
+        return Clauses(detail, how_to_keep(document))
+    return detail
 
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
@@ -480,7 +498,7 @@ def _required_options(decision: TeardownDecision, document: DesiredUnit, observe
 
 def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> list[str]:
     options: list[str] = []
-    if _is_used_only_locally(decision):
+    if _has_only_local_dependents(decision):
         options.append("--allow-dependents")
     # `readiness` lists the obstacles to a complete teardown. One that has started continues despite them.
     if document.readiness and not is_in_progress(document):
@@ -500,18 +518,18 @@ def _approve_options(document: DesiredUnit, observed: ObservedUnit | None) -> li
 def _obstacles(decision: TeardownDecision, document: DesiredUnit) -> str:
     """Return the clauses that follow the options, such as ", because it is used by app"."""
     is_used = decision.status is TeardownStatus.HAS_DEPENDENTS
-    is_used_only_locally = _is_used_only_locally(decision)
+    is_used_only_here = _has_only_local_dependents(decision)
     text = ""
-    if is_used_only_locally:
+    if is_used_only_here:
         text += f", because it is {decision.reason}"
     if document.readiness:
         text += f", because {'; '.join(document.readiness)}"
-    if is_used and not is_used_only_locally:
+    if is_used and not is_used_only_here:
         text += f"; starts once it is no longer {decision.reason}"
     return text
 
 
-def _is_used_only_locally(decision: TeardownDecision) -> bool:
+def _has_only_local_dependents(decision: TeardownDecision) -> bool:
     return decision.status is TeardownStatus.HAS_DEPENDENTS and are_local(decision.dependents)
 
 

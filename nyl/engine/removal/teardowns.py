@@ -27,8 +27,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
        WAITING            That consumer's teardown has started, and continues in a later run.
 
 2. `Teardowns._check_exclusions` makes it BROKEN if Terragrunt excludes the unit in the current commit.
-3. `Teardowns._may_start` makes it BROKEN if its recorded files are missing or its claims are refused. A missing driver
-   has the same effect.
+3. `Teardowns._check_start` makes it BROKEN if its recorded files are missing or its claims are refused. A
+   missing driver has the same effect.
 4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
 
 Such a use can be indirect. Suppose that `data` depends on `ready`, a script that waits for `server`. `data` has
@@ -132,7 +132,7 @@ TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder,
 _ReviewDeletion = Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]
 _FindReaders = Callable[[DesiredUnit, ObservedUnit | None], Iterable[Dependent]]
 
-_Waits = dict[str, frozenset[str]]
+_Unfinished = dict[str, frozenset[str]]
 """Unit -> the waiting teardowns that block its producers: its own, or else those of its consumers."""
 
 
@@ -284,15 +284,15 @@ class Teardowns:
         self.record = TeardownRecord() if record is None else record
         self._graph = LeavingGraph({}, set())
         self._retention = Retention({}, work.kinds)
-        self._protects: Mapping[str, tuple[str, ...]] = {}
+        self._producers_protected_by: Mapping[str, tuple[str, ...]] = {}
         """Unit that `nyl teardown --all` cannot release yet -> the producers that it protects: `data` -> `server`."""
-        self._needed_by: Mapping[str, tuple[str, ...]] = {}
+        self._protectors_of: Mapping[str, tuple[str, ...]] = {}
         """The reverse, including indirect producers: `server` -> `data`."""
         self._loaded: dict[str, RecordedUnit | NylError] = {}
         """Unit -> its driver and recorded files, or why they are unavailable."""
         self._current_directories: dict[str, tuple[CurrentDirectory, ...]] = {}
         """Unit -> the result of `work.current_directories`. `_check_exclusions` fills it for `begin`."""
-        self._claimed: set[str] = set()
+        self._claims_requested: set[str] = set()
         """The units whose claims have been requested."""
 
     # The scheduler's interface
@@ -309,34 +309,28 @@ class Teardowns:
         """Decide on every leaving unit with `decide`, and return the teardowns that may start, consumers first."""
         self.decide()
         # A unit that is still in use would not start if it were approved, so it must not stop a run with --fail-fast.
-        unapproved = [name for name in self._with_status(TeardownStatus.UNAPPROVED) if self._check_dependents(name)]
-        if unapproved and self.work.permissions.stops_at_waits:
+        unapproved = self._with_status(TeardownStatus.UNAPPROVED)
+        awaiting_approval = [name for name in unapproved if self._check_dependents(name)]
+        if awaiting_approval and self.work.permissions.stops_at_waits:
             return []
         candidates = [name for name in self._with_status(TeardownStatus.READY) if name not in ended]
         if not candidates:
             return []
-        queued = sorted(queued_deletions(self.record.decisions))
-        self._preload([*candidates, *queued])
-        return [name for name in candidates if self._may_start(name)]
+        later_in_this_run = sorted(queued_deletions(self.record.decisions))
+        self._preload([*candidates, *later_in_this_run])
+        return [name for name in candidates if self._check_start(name)]
 
     def advance(self, name: str) -> Unblocked:
         """Decide on a unit again and, once it has stopped leaving, on the producers that waited only for it."""
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
-            stops_leaving = self._decide_unit(name, waits={})
-            if not stops_leaving:
+            is_done = self._decide_unit(name, unfinished={})
+            if not is_done:
                 self._offer(name, unblocked)
                 return unblocked
         for producer in self._graph.complete(name, removed=name in self.ledger.dropped):
-            if not self._is_selected(producer):
-                continue
-            if self.record.effects[producer] is LeavingEffect.TEARDOWN:
-                self._decide_unit(producer, waits={})
-                self._offer(producer, unblocked)
-            else:
-                # The next push may bring a hold, so the unit is retained or released only after it. The scheduler then
-                # calls this function, which has nothing to prepare, and passes the unit to `advance`.
-                unblocked.deferred[producer] = lambda: None
+            if self._is_selected(producer):
+                self._unblock(producer, unblocked)
         return unblocked
 
     def converges(self, name: str) -> bool:
@@ -353,7 +347,7 @@ class Teardowns:
         observed = self.ledger.observed_of(name)
         receipt = self.ledger.facts_of(name)
         order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
-        subject = replace(
+        loaded = replace(
             recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current_directories[name]
         )
         # With --shown, a teardown that no shown plan contains calls its driver only to report its plan. It stays
@@ -363,7 +357,7 @@ class Teardowns:
             document = mark_in_progress(document)
         decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
         allowed = allowed_change(decided.approval, decided.limit)
-        tear_down = partial(self.work.run, subject, document, receipt, order, allowed)
+        tear_down = partial(self.work.run, loaded, document, receipt, order, allowed)
         return Started(self.work.facts.environment, recorded.unit, document, decision, tear_down)
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
@@ -397,12 +391,22 @@ class Teardowns:
         self.record.documents[name] = ended.started.document
         return checkpoint
 
+    def _unblock(self, producer: str, unblocked: Unblocked) -> None:
+        """Continue the deletion of a unit whose last leaving consumer is done."""
+        if self.record.effects[producer] is LeavingEffect.TEARDOWN:
+            self._decide_unit(producer, unfinished={})
+            self._offer(producer, unblocked)
+        else:
+            # The next push may bring a hold, so the unit is retained or released only after it. The scheduler then
+            # calls this function, which has nothing to prepare, and passes the unit to `advance`.
+            unblocked.deferred[producer] = lambda: None
+
     def _offer(self, name: str, unblocked: Unblocked) -> None:
         """Add a unit to `unblocked` if its teardown may start."""
         status = self.record.decisions[name].status
         if status is TeardownStatus.READY:
             # Loading files here would delay the push of a result, so such a unit is left to `ready`.
-            if name in self._loaded and self._may_start(name):
+            if name in self._loaded and self._check_start(name):
                 unblocked.ready.append(name)
         elif status is TeardownStatus.UNAPPROVED and self._check_dependents(name):
             unblocked.stops = self.work.permissions.stops_at_waits
@@ -423,14 +427,14 @@ class Teardowns:
         needs = self._retention.with_indirect_needs(needs)
         order = teardown_order(needs)
         self._graph = LeavingGraph(needs, leaving)
-        self._protects = self._protected_producers(needs, order, leaving)
-        self._needed_by = self._needed_producers(needs)
-        waits: _Waits = {}
+        self._producers_protected_by = self._find_protected_producers(needs, order, leaving)
+        self._protectors_of = self._find_protectors(needs)
+        unfinished: _Unfinished = {}
         for name in order:
             if name not in leaving:
                 continue
-            stops_leaving = self._decide_unit(name, waits)
-            if stops_leaving:
+            is_done = self._decide_unit(name, unfinished)
+            if is_done:
                 self._graph.leaving.remove(name)
         return self.record.decisions
 
@@ -440,7 +444,7 @@ class Teardowns:
             if decision.status in READY_OR_UNAPPROVED:
                 self._check_dependents(name)
 
-    def _decide_unit(self, name: str, waits: _Waits) -> bool:
+    def _decide_unit(self, name: str, unfinished: _Unfinished) -> bool:
         """Decide on a leaving unit, and retain or release it if that is the decision.
 
         Return whether it stops leaving, so that its producers no longer wait for its deletion.
@@ -450,12 +454,12 @@ class Teardowns:
         consumers = self._graph.wait(name)
         if not self._is_selected(name):
             # This run leaves the unit alone, but its producers must still wait for it.
-            self._note_wait(name, consumers, waits)
+            self._note_unfinished(name, consumers, unfinished)
             return False
-        decision = self._decision(name, document, consumers, waits)
+        decision = self._run_checks(name, document, consumers, unfinished)
         self._record_decision(name, document, decision)
-        if decision.status is TeardownStatus.WAITING or self._is_waiting(name):
-            self._note_wait(name, consumers, waits)
+        if decision.status is TeardownStatus.WAITING or self._continues_later(name):
+            self._note_unfinished(name, consumers, unfinished)
         if decision.status is TeardownStatus.RETAIN:
             self._retain(name, document)
             return True
@@ -465,11 +469,13 @@ class Teardowns:
         # Such a unit stays recorded, so its producers treat it as a remaining consumer.
         return decision.status is TeardownStatus.HAS_PRODUCERS
 
-    def _decision(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownDecision:
+    def _run_checks(
+        self, name: str, document: DesiredUnit, consumers: frozenset[str], unfinished: _Unfinished
+    ) -> TeardownDecision:
         # `decide_teardown` knows nothing of missing files or refused claims, and would call the unit ready again.
         if name in self.record.errors:
             return _broken(self.record.errors[name])
-        facts = self._facts(name, document, consumers, waits)
+        facts = self._facts(name, document, consumers, unfinished)
         try:
             facts = self._with_driver_facts(facts)
         except NylError as error:
@@ -490,7 +496,9 @@ class Teardowns:
             return _broken(error)
         return decision
 
-    def _facts(self, name: str, document: DesiredUnit, consumers: frozenset[str], waits: _Waits) -> TeardownFacts:
+    def _facts(
+        self, name: str, document: DesiredUnit, consumers: frozenset[str], unfinished: _Unfinished
+    ) -> TeardownFacts:
         effect = self._effect(name, document)
         observed = self.ledger.observed_of(name)
         is_preview = self.work.kinds.retries  # only a preview environment retries every teardown
@@ -500,15 +508,15 @@ class Teardowns:
             effect,
             held=self.ledger.is_held(name),
             consumers=tuple(sorted(consumers)),
-            waiting=tuple(sorted(_waits_of(consumers, waits))),
+            waiting=tuple(sorted(_unfinished_among(consumers, unfinished))),
             policy=approval_policy(document.resolved_spec),
             replanned=self.ledger.replanned.get(name),  # its plan's digest, if that is not the approved one
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
             # A preview has no operator to request the teardown of a script that never succeeded.
             unproven=not is_preview and is_unproven(document, observed),
-            protects=self._protects.get(name, ()),
-            needed_by=self._needed_by.get(name, ()),
+            protects=self._producers_protected_by.get(name, ()),
+            needed_by=self._protectors_of.get(name, ()),
         )
 
     def _with_driver_facts(self, facts: TeardownFacts) -> TeardownFacts:
@@ -555,7 +563,9 @@ class Teardowns:
             return LeavingEffect.RELEASE
         return effect
 
-    def _protected_producers(self, needs: Needs, order: Sequence[str], leaving: Set[str]) -> dict[str, tuple[str, ...]]:
+    def _find_protected_producers(
+        self, needs: Needs, order: Sequence[str], leaving: Set[str]
+    ) -> dict[str, tuple[str, ...]]:
         """Return the units that stay recorded to protect their producers, each with those producers.
 
         In the module's example, `nyl teardown --all` keeps the resources of `data`. A released unit leaves no record of
@@ -564,18 +574,19 @@ class Teardowns:
         recorded = self.ledger.recorded
         stored = self.ledger.snapshot.desired
         torn_down = {name for name in leaving if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
-        keeping = {name for name in leaving if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
+        kept = {name for name in leaving if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
         pass_through = set(filter(self._retention.is_pass_through, leaving - torn_down))
 
-        used_by_keeping: set[str] = set()
-        for name in keeping - torn_down:
-            used_by_keeping |= pass_through & self._retention.reachable_via_pass_through(name, needs)
+        used_by_kept: set[str] = set()
+        for name in kept - torn_down:
+            used_by_kept |= pass_through & self._retention.reachable_via_pass_through(name, needs)
         # Once such a unit is released, nothing would stop another environment from tearing down its producers.
-        foreign_producers = self._foreign_producers(keeping | used_by_keeping)
-        used_from_elsewhere = self._pass_through_used_elsewhere(needs, pass_through, torn_down)
+        foreign_producers = self._foreign_producers(kept | used_by_kept)
+        used_by_foreign = self._pass_through_with_foreign_users(needs, pass_through, torn_down)
 
-        protecting = (keeping | used_by_keeping | used_from_elsewhere) - torn_down
-        return protected_producers(needs, reversed(order), protecting, torn_down, foreign_producers)
+        protectors = (kept | used_by_kept | used_by_foreign) - torn_down
+        producers_first = reversed(order)
+        return protected_producers(needs, producers_first, protectors, torn_down, foreign_producers)
 
     def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
         """Return each unit's producers in other environments, unless --allow-dependents ends their protection."""
@@ -585,7 +596,7 @@ class Teardowns:
         recorded = self.ledger.recorded
         return {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in names}
 
-    def _pass_through_used_elsewhere(self, needs: Needs, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
+    def _pass_through_with_foreign_users(self, needs: Needs, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
         """Return the pass-through units that link a persistent unit of another environment to a unit in `torn_down`.
 
         They must stay recorded. `_pass_on_producers` cannot update that consumer, because this run lacks its lease.
@@ -593,37 +604,39 @@ class Teardowns:
         found: set[str] = set()
         for name in pass_through:
             producers = self._retention.reachable_via_pass_through(name, needs)
-            if producers & torn_down and self._persistent_elsewhere(name):
+            if producers & torn_down and self._persistent_foreign_users(name):
                 found |= {name, *(producers & pass_through)}
         return found
 
-    def _persistent_elsewhere(self, unit: str) -> list[Dependent]:
+    def _persistent_foreign_users(self, unit: str) -> list[Dependent]:
         """Return the persistent units of other environments that use a unit."""
         if self.work.others is None:
             return []
         return list(self.work.others.persistent_users(unit, self.work.kinds))
 
-    def _needed_producers(self, needs: Needs) -> dict[str, tuple[str, ...]]:
+    def _find_protectors(self, needs: Needs) -> dict[str, tuple[str, ...]]:
         if self.work.permissions.allow_dependents:
             return {}
-        retained = {name: used for name, used in self._protects.items() if not self._retention.is_pass_through(name)}
-        return needed_producers(needs, retained)
+        protected = self._producers_protected_by
+        by_persistent_unit = {name: protected[name] for name in protected if not self._retention.is_pass_through(name)}
+        return needed_producers(needs, by_persistent_unit)
 
     def _record_decision(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> None:
         previous = self.record.decisions.get(name)
         was_in_use = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
         # `decide_teardown` does not know the remaining dependents, so its answer must not replace their refusal.
-        if not (was_in_use and decision.status in READY_OR_UNAPPROVED):
+        stays_in_use = was_in_use and decision.status in READY_OR_UNAPPROVED
+        if not stays_in_use:
             self.record.decisions[name] = decision
         self.record.documents[name] = document
         self.record.observed[name] = self.ledger.observed_of(name)
         self.record.effects[name] = self._effect(name, document)
 
-    def _note_wait(self, name: str, consumers: frozenset[str], waits: _Waits) -> None:
-        if self._is_waiting(name):
-            waits[name] = frozenset({name})
+    def _note_unfinished(self, name: str, consumers: frozenset[str], unfinished: _Unfinished) -> None:
+        if self._continues_later(name):
+            unfinished[name] = frozenset({name})
         else:
-            waits[name] = _waits_of(consumers, waits)
+            unfinished[name] = _unfinished_among(consumers, unfinished)
 
     def _retain(self, name: str, document: DesiredUnit) -> None:
         self.record.retained[name] = remaining_resources(document, self.ledger.observed_of(name))
@@ -678,7 +691,7 @@ class Teardowns:
         if self.work.find_claims is not None:
             claims.establish(documents, self.ledger, commit, self.work.find_claims)
 
-    def _may_start(self, name: str) -> bool:
+    def _check_start(self, name: str) -> bool:
         """Check a ready teardown's files, claims and dependents, and record what prevents it."""
         error = self._start_error(name)
         if error is not None:
@@ -693,9 +706,9 @@ class Teardowns:
         if isinstance(recorded, NylError):
             return recorded
         claims = self.work.claims
-        if claims is None or name in self._claimed:
+        if claims is None or name in self._claims_requested:
             return None
-        self._claimed.add(name)
+        self._claims_requested.add(name)
         # Another unit may claim the same resources, which this teardown would destroy.
         request = claims.request(recorded.document, Work.TEARDOWN, self.ledger, self.work.facts.source_commit)
         return request.error if request else None
@@ -709,10 +722,10 @@ class Teardowns:
         if is_in_progress(document):
             return True
         local = self._remaining_consumers(name, document)
-        foreign = self._foreign_users(name, document)
+        foreign = self._foreign_dependents(name, document)
         users = with_readers((*local, *foreign), self._remaining_readers(document))
         if users and not self.work.permissions.allow_dependents:
-            self._refuse(name, users, foreign)
+            self._record_in_use(name, users, foreign)
             return False
         # The transition commit lists an override only for a teardown that starts.
         if users and self.record.decisions[name].status is TeardownStatus.READY:
@@ -720,7 +733,7 @@ class Teardowns:
         self._note_previews(name)
         return True
 
-    def _foreign_users(self, name: str, document: DesiredUnit) -> list[Dependent]:
+    def _foreign_dependents(self, name: str, document: DesiredUnit) -> list[Dependent]:
         """Return a unit's dependents in other environments, including persistent ones behind a pass-through unit."""
         users = list(self.work.foreign(name))
         is_recreated = may_be_recreated(document, self.work.owned)
@@ -729,7 +742,7 @@ class Teardowns:
             # A unit that will be created again is stopped only by a tombstone, as in `_remaining_consumers`.
             users += [
                 user
-                for user in self._persistent_elsewhere(consumer)
+                for user in self._persistent_foreign_users(consumer)
                 if user.is_tombstone_with_retain or not is_recreated
             ]
         return users
@@ -745,9 +758,9 @@ class Teardowns:
             if keeps_only_receipt(consumer, self.work.kinds):
                 continue
             # A pass-through unit stays only for a persistent one, which is reported instead.
-            if consumer_name in self._protects and self._retention.is_pass_through(consumer_name):
+            if consumer_name in self._producers_protected_by and self._retention.is_pass_through(consumer_name):
                 continue
-            is_retained = is_tombstone(consumer) or consumer.unit.name in self._protects
+            is_retained = is_tombstone(consumer) or consumer.unit.name in self._producers_protected_by
             # A declared consumer waits for the unit's new incarnation, so waiting for it would deadlock.
             if is_recreated and not is_retained:
                 continue
@@ -763,7 +776,7 @@ class Teardowns:
         readers = self.work.declared_readers(document, self.ledger.observed_of(document.unit.name))
         return [reader for reader in readers if reader.unit not in gone]
 
-    def _refuse(self, name: str, users: Sequence[Dependent], foreign: Sequence[Dependent]) -> None:
+    def _record_in_use(self, name: str, users: Sequence[Dependent], foreign: Sequence[Dependent]) -> None:
         others = self.work.others
         # A consumer that is leaving its own environment should be torn down first, so no override is suggested for it.
         if others is not None and any(map(others.remains, foreign)):
@@ -798,7 +811,7 @@ class Teardowns:
             return False
         return not may_exist(document, self.ledger.observed_of(name))
 
-    def _is_waiting(self, name: str) -> bool:
+    def _continues_later(self, name: str) -> bool:
         """Return whether a unit's teardown has started and its driver returned `Waiting`."""
         observed = self.ledger.observed_of(name)
         return observed is not None and observed.teardown is not None
@@ -846,9 +859,9 @@ def _broken(error: NylError) -> TeardownDecision:
     return TeardownDecision(TeardownStatus.BROKEN, error.diagnostic.message)
 
 
-def _waits_of(consumers: frozenset[str], waits: _Waits) -> frozenset[str]:
+def _unfinished_among(consumers: frozenset[str], unfinished: _Unfinished) -> frozenset[str]:
     """Return the waiting teardowns that block a unit with these consumers."""
     found = set[str]()
     for consumer in consumers:
-        found.update(waits.get(consumer, ()))
+        found.update(unfinished.get(consumer, ()))
     return frozenset(found)

@@ -58,7 +58,7 @@ class TwinSearch:
         self._commit = commit
         self._environment = ledger.snapshot.environment
         self._recorded = ledger.recorded
-        self._units = cache(self._render)
+        self._declared_units = cache(self._render)
         self._scripts_of = cache(self._select_scripts)
         self._has_commit = cache(SourceRemote(workspace).has_commit)
 
@@ -73,7 +73,7 @@ class TwinSearch:
             if not follows_source(document):
                 continue
             # A script that never started has nothing to delete.
-            if may_exist(document, observed) and not self._is_kept(document):
+            if may_exist(document, observed) and not self._keeps_resources(document):
                 yield document
 
     def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
@@ -91,14 +91,14 @@ class TwinSearch:
         if twin.environment is not None or self._ledger.is_held(name):
             return True
         if name in self._recorded:
-            return self._is_kept(self._recorded[name]) or name in self._needed
+            return self._keeps_resources(self._recorded[name]) or name in self._protected_producers
         return twin.unit.deletion_policy is DeletionPolicy.RETAIN
 
-    def _recorded_twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def _recorded_twins(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the twin that an earlier run recorded, under its current name. It no longer looks new to this run."""
-        address = document.twin
-        if not address and document.deletion is not None:
-            address = document.deletion.successor
+        address = leaving.twin
+        if not address and leaving.deletion is not None:
+            address = leaving.deletion.successor
         if address is None:
             return
         environment, _, name = address.rpartition("/")
@@ -107,21 +107,21 @@ class TwinSearch:
                 yield LookAlike(unit, shares_resources=True, environment=environment or None)
         # A twin that is no longer declared keeps its resources while it is held or retained.
         if not environment and name in self._recorded:
-            yield from self._as_twin_if_it_stays(self._recorded[name], document)
+            yield from self._as_twin_if_it_stays(self._recorded[name], leaving)
 
-    def _twins_by_outputs(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def _twins_by_outputs(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the scripts that stay, have the same teardown inputs, and returned the same outputs."""
-        name = document.unit.name
-        result = result_of(document, self._ledger.observed_of(name))
+        name = leaving.unit.name
+        result = result_of(leaving, self._ledger.observed_of(name))
         # Without outputs, nothing shows that two scripts which ran side by side manage the same resources.
         if not result:
             return
-        for other in self._by_result.get(result, ()):
-            if other != name and not reads_own_name(document, UnitAddress(other, self._environment)):
-                yield from self._as_twin_if_it_stays(self._recorded[other], document)
+        for other in self._scripts_by_result.get(result, ()):
+            if other != name and not reads_own_name(leaving, UnitAddress(other, self._environment)):
+                yield from self._as_twin_if_it_stays(self._recorded[other], leaving)
 
     @cached_property
-    def _by_result(self) -> Mapping[str | None, list[str]]:
+    def _scripts_by_result(self) -> Mapping[str | None, list[str]]:
         """The names of the recorded scripts, by their `result_of`."""
         found: dict[str | None, list[str]] = {}
         for name, document in self._recorded.items():
@@ -133,7 +133,7 @@ class TwinSearch:
         return found
 
     @cached_property
-    def _needed(self) -> Set[str]:
+    def _protected_producers(self) -> Set[str]:
         """The direct and indirect producers of the held and retained units. They cannot be torn down."""
         needs = ledger_needs(self._ledger)
         keeping = {name: needs[name] for name, each in self._recorded.items() if self._protects_producers(each)}
@@ -147,33 +147,32 @@ class TwinSearch:
         # A tombstone with neither Retain nor a teardown exists only for its receipt, and protects no producer.
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
-    def _as_twin_if_it_stays(self, document: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a recorded unit if it is declared, held or retained, or if it is in `_needed` and `leaving` is not."""
-        name = document.unit.name
-        driver = self._workspace.recorded_driver(document.unit)
+    def _as_twin_if_it_stays(self, candidate: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
+        """Yield a recorded unit if it is declared, held or retained, or if it is a protected producer."""
+        name = candidate.unit.name
+        driver = self._workspace.recorded_driver(candidate.unit)
         # If a retained unit uses only one of two copies, tearing down the other would delete the resource it needs.
-        is_needed = name in self._needed and leaving.unit.name not in self._needed
+        is_only_needed_copy = name in self._protected_producers and leaving.unit.name not in self._protected_producers
         declared = self._scripts_of(self._environment).get(name)
         if declared is not None:
             yield LookAlike(declared, shares_resources=True)
             return
-        if driver is None or not document.unit.uid:
+        if driver is None or not candidate.unit.uid:
             return
-        is_protected = is_needed or self._ledger.is_held(name)
-        if is_protected or self._is_kept(document):
-            checked = as_checked(document, driver, self._workspace)
-            yield LookAlike(checked.rendered, shares_resources=True)
+        if is_only_needed_copy or self._ledger.is_held(name) or self._keeps_resources(candidate):
+            rendered = as_checked(candidate, driver, self._workspace).rendered
+            yield LookAlike(rendered, shares_resources=True)
 
-    def _twins_by_declaration(self, document: DesiredUnit) -> Iterator[LookAlike]:
+    def _twins_by_declaration(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the declared scripts that may have taken over a leaving script's resources, in any environment."""
-        declared = self._units(self._commit, self._environment).keys()
+        declared = self._declared_units(self._commit, self._environment).keys()
         for environment in (self._environment, *self._other_environments()):
             foreign = None if environment == self._environment else environment
             for unit in self._scripts_of(environment).values():
-                if not has_same_teardown(document, UnitAddress(unit.name, environment), unit.spec, declared):
+                if not has_same_teardown(leaving, UnitAddress(unit.name, environment), unit.spec, declared):
                     continue
                 # A shared claim is proof. Equal text is not, because unrelated scripts may always have shared it.
-                if have_claims(document.spec, unit.spec) or self._has_become_equal(unit, environment, document):
+                if have_claims(leaving.spec, unit.spec) or self._has_taken_over_teardown(unit, environment, leaving):
                     yield LookAlike(unit, shares_resources=True, environment=foreign)
 
     def _other_environments(self) -> list[str]:
@@ -184,7 +183,7 @@ class TwinSearch:
         project = self._workspace.partial_project_at(self._commit)
         return sorted(project.environments.keys() - {self._environment})
 
-    def _has_become_equal(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
+    def _has_taken_over_teardown(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit is new since the last run, or has changed its teardown to that of `leaving`."""
         if self._is_new(unit, environment, leaving):
             return True
@@ -193,7 +192,7 @@ class TwinSearch:
             return False
         address = UnitAddress(unit.name, environment)
         # `has_same_teardown` needs these names, because a producer that is not among them may have been renamed too.
-        declared = self._units(self._commit, self._environment).keys()
+        declared = self._declared_units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
         return any(not has_same_teardown(leaving, address, spec, declared) for spec in earlier)
 
@@ -205,7 +204,7 @@ class TwinSearch:
                 yield for_teardown(recorded, self._ledger.observed_of(unit.name)).spec
                 return
         for commit in filter(self._has_commit, self._last_run_commits()):
-            units = self._units(commit, environment)
+            units = self._declared_units(commit, environment)
             for name in (unit.name, *unit.former_names):
                 if name in units:
                     yield units[name].spec
@@ -213,23 +212,29 @@ class TwinSearch:
     def _is_new(self, unit: RenderedUnit, environment: str, leaving: DesiredUnit) -> bool:
         """Return whether a unit is missing from one of the commits that the leaving unit's environment last ran."""
         names = {unit.name, *unit.former_names}
-        record = self._ledger.snapshot.environment_record
+        last_run = self._ledger.snapshot.environment_record
         commits = self._last_run_commits()
-        if record is not None and environment == self._environment:
-            # The record lists the environment's units, so its commit need not be rendered.
-            if names.isdisjoint(record.ownership):
-                return True
-            commits = [commit for commit in commits if commit != record.source_commit]
-            # A unit that left while it was held, or in a run with --unit, has no deletion, and earlier versions of nyl
-            # recorded no twin for it. Its twin may be in the record by now, but not in the unit's own commit.
-            left_without_deletion = leaving.deletion is None and leaving.unit.name not in record.ownership
-            if left_without_deletion:
-                commits.append(leaving.source_commit)
+        if last_run is None or environment != self._environment:
+            return self._is_missing_from_any(commits, environment, names)
+
+        # The state lists the units of the last run, so that run's commit need not be rendered.
+        if names.isdisjoint(last_run.ownership):
+            return True
+        commits = [commit for commit in commits if commit != last_run.source_commit]
+        # A unit that left while it was held, or in a run with --unit, has no deletion, and earlier versions of nyl
+        # recorded no twin for it. Its twin may be in the record by now, but not in the unit's own commit.
+        left_without_deletion = leaving.deletion is None and leaving.unit.name not in last_run.ownership
+        if left_without_deletion:
+            commits.append(leaving.source_commit)
+        return self._is_missing_from_any(commits, environment, names)
+
+    def _is_missing_from_any(self, commits: Iterable[str], environment: str, names: Set[str]) -> bool:
+        """Return whether one of the commits has none of a unit's `names`, or is unavailable."""
         for commit in commits:
             # After a force push, nothing shows that the unit was there before.
             if not self._has_commit(commit):
                 return True
-            if names.isdisjoint(self._units(commit, environment)):
+            if names.isdisjoint(self._declared_units(commit, environment)):
                 return True
         return False
 
@@ -243,12 +248,12 @@ class TwinSearch:
             commits.append(run.record.source_commit)
         return list(dict.fromkeys(commits))
 
-    def _is_kept(self, document: DesiredUnit) -> bool:
+    def _keeps_resources(self, document: DesiredUnit) -> bool:
         """Return whether a unit would be retained or released instead of torn down."""
         return self._kinds.leaving_effect(document) is not LeavingEffect.TEARDOWN
 
     def _select_scripts(self, environment: str) -> dict[str, RenderedUnit]:
-        units = self._units(self._commit, environment)
+        units = self._declared_units(self._commit, environment)
         return {name: unit for name, unit in units.items() if unit.kind == SCRIPT_KIND}
 
     def _render(self, commit: str, name: str) -> Mapping[str, RenderedUnit]:
@@ -272,12 +277,12 @@ class _LookAlikeSearch:
         self._new = units.keys() - succeeded
         self._new_or_leaving = self._new | leaving
         record = state.environment_record
-        self._owned = set(record.ownership if record else ())
-        self._by_any_name: dict[str, RenderedUnit] = {}
+        self._owned_at_last_run = set(record.ownership if record else ())
+        self._by_present_or_former_name: dict[str, RenderedUnit] = {}
         for unit in units.values():
             for name in (unit.name, *unit.rendered.former_names):
-                self._by_any_name[name] = unit.rendered
-        self._declared_spec = cache(self._comparable_spec_of)
+                self._by_present_or_former_name[name] = unit.rendered
+        self._comparable_spec = cache(self._comparable_spec_of)
 
     def best_match(self, name: str) -> LookAlike | None:
         """Return the declared unit that most probably replaces a leaving one."""
@@ -298,7 +303,7 @@ class _LookAlikeSearch:
         name = _recorded_successor(leaving, self._units)
         if name is None:
             return None
-        successor = self._by_any_name.get(name)
+        successor = self._by_present_or_former_name.get(name)
         if successor is None or _is_separate(leaving, successor):
             return None
         return successor
@@ -307,7 +312,8 @@ class _LookAlikeSearch:
         """Return the new units of the same kind, unless their claims show that they are separate."""
         names: Set[str] = self._new
         # After a --unit run or a hold, the successor may have run before the deletion was recorded.
-        if leaving.deletion is None and name not in self._owned:
+        left_without_deletion = leaving.deletion is None and name not in self._owned_at_last_run
+        if left_without_deletion:
             names = self._units.keys()
         kind = (leaving.unit.api_version, leaving.unit.kind)
         candidates = []
@@ -336,13 +342,14 @@ class _LookAlikeSearch:
         """Return the first candidate that shares the leaving unit's resources, or else the first similar one."""
         # The candidates have the leaving unit's kind, and therefore its driver.
         driver = self._units[candidates[0].name].driver
-        before = _comparable(leaving.spec, driver, self._new_or_leaving)
+        leaving_spec = _comparable(leaving.spec, driver, self._new_or_leaving)
         matches = []
         for candidate in candidates:
-            match = _compare(before, self._declared_spec(candidate.name), candidate)
+            match = _compare(leaving_spec, self._comparable_spec(candidate.name), candidate)
             if match is not None:
                 matches.append(match)
-        return max(matches, key=lambda match: match.shares_resources, default=None)
+        sharing = [match for match in matches if match.shares_resources]
+        return next(chain(sharing, matches), None)
 
     def _comparable_spec_of(self, name: str) -> Data:
         unit = self._units[name]
@@ -483,9 +490,9 @@ def _directory(spec: Data) -> str:
     return posixpath.normpath(str(spec.get("workingDir", ".")))
 
 
-def _comparable(spec: Data, driver: Driver, changed: Set[str]) -> Data:
+def _comparable(spec: Data, driver: Driver, new_or_leaving: Set[str]) -> Data:
     """Return the part of a spec that is included in the execution key, without the names of changed producers."""
-    return keyed_spec(driver, _without_producers(spec, changed), ())
+    return keyed_spec(driver, _without_producers(spec, new_or_leaving), ())
 
 
 def _without_producers(value: Any, names: Set[str]) -> Any:
