@@ -111,19 +111,19 @@ class ClaimGuard:
         self._states = states
         self._units = units
         self._lock = Lock()
-        self._local: dict[str, Claimant] = {}
+        self._own_units: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
-        self._local_index = ClaimIndex()
-        """Every value that `_local` has had, indexed by resource. It only narrows the search."""
-        self._unfinished: list[Claimant] = []
+        self._own_index = ClaimIndex()
+        """Every value that `_own_units` has had, indexed by resource. It only narrows the search."""
+        self._dead_run_units: list[Claimant] = []
         """This environment's units that a dead run started, and whose results are not imported yet."""
         self._declared_by_commit: dict[str, Declarations] = {}
         """The declared units of all environments, by commit."""
-        self._competitor_indexes: dict[tuple[str, Work], ClaimIndex] = {}
-        """The results of `_competitors`, by its arguments."""
-        self._new_unit_claims: dict[_DeclarationKey, Claims | str] = {}
+        self._competing_cache: dict[tuple[str, Work], ClaimIndex] = {}
+        """The results of `_competing_declarations`, by its arguments."""
+        self._successor_claims: dict[_DeclarationKey, Claims | str] = {}
         """The claims that `establish` read for each new unit, or the reason that it could not."""
-        self._running_first: set[_DeclarationKey] = set()
+        self._assumed_to_run_first: set[_DeclarationKey] = set()
         """The new units that a plan assumes to have run before its teardowns."""
         self._rendered_units = cache(self._render_units)
         self.requests: dict[str, Request] = {}
@@ -134,14 +134,14 @@ class ClaimGuard:
         """Read other environments' claims now if a unit has claims, so that `request` does not wait for a fetch."""
         if any(has_claims(unit.driver, unit.rendered.spec) for unit in units):
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
-                self._competitors(source_commit, Work.EXECUTION)
+                self._competing_declarations(source_commit, Work.EXECUTION)
                 self._readable_other_states()
 
     def establish(self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims) -> None:
         """Read the claims of the new units that may use a leaving unit's resources. Call it while no unit runs."""
         for document in leaving:
             driver = self._units.workspace.recorded_driver(document.unit)
-            if _is_explicit(document):
+            if _is_teardown_by_command(document):
                 # The operator asked for this teardown, so it is not half of a rename.
                 continue
             if document.unit.kind == SCRIPT_KIND or not has_claims(driver):
@@ -149,27 +149,29 @@ class ClaimGuard:
                 continue
             with self._lock, suppress(NylError):  # `request` reports the error for its unit
                 self._sync_with(ledger)
-                self._find_new_claims(document, claim_namespace(driver), source_commit, find)
+                self._read_successor_claims(document, claim_namespace(driver), source_commit, find)
 
-    def _find_new_claims(self, leaving: DesiredUnit, namespace: object, source_commit: str, find: FindClaims) -> None:
-        unit = self._local[leaving.unit.name]
-        if not rules.established(unit.claims) and unit.claims is not None:
-            # It never had a resource that a new unit could have taken over.
+    def _read_successor_claims(
+        self, leaving: DesiredUnit, namespace: object, source_commit: str, find: FindClaims
+    ) -> None:
+        unit = self._own_units[leaving.unit.name]
+        may_have_resources = unit.claims is None or bool(rules.established(unit.claims))
+        if not may_have_resources:
             return
-        for new in self._successors_to_read(unit, leaving, source_commit):
+        for new in self._possible_successors(unit, leaving, source_commit):
             # Drivers with the same namespace, such as Terraform and OpenTofu, name their resources alike.
             is_comparable = new.claims is not None and new.namespace == namespace
-            if is_comparable and new.declaration not in self._new_unit_claims:
-                self._new_unit_claims[new.declaration] = find(new)
+            if is_comparable and new.declaration not in self._successor_claims:
+                self._successor_claims[new.declaration] = find(new)
 
-    def _successors_to_read(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
+    def _possible_successors(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
         """Return the units that were declared after `leaving` last ran, and are not known to have their own resources.
 
         Units that only HEAD declares are left out: reading their claims runs their code, which is not trusted here yet.
         """
         before = self._declared_at(leaving.source_commit)
         declared = self._declared_at(source_commit)
-        return rules.unproven_units(unit, before, declared.values(), self._owners())
+        return rules.unproven_units(unit, before, declared.values(), self._all_owners())
 
     def request(
         self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str, found: Claims | None = None
@@ -181,21 +183,23 @@ class ClaimGuard:
         identity = document.unit
         if not has_claims(self._units.workspace.recorded_driver(identity), document.spec):
             return None
+        probed = found or {}
         with self._lock:
             self._sync_with(ledger)
-            request = Request(self._requester(document, ledger), work, wanted={}, source_commit=source_commit)
+            request = Request(self._unit_before_request(document, ledger), work, wanted={}, source_commit=source_commit)
             try:
-                wanted = self._wanted(document, found or {})
-                declared = self._remaining_competitors(document, work, ledger, source_commit)
+                static = _document_claims(self._units, document) or {}
+                wanted = {**static, **dict.fromkeys(probed, ABSENT)}
+                declared = self._declarations_to_check(document, work, ledger, source_commit)
                 request = replace(request, wanted=wanted, declared=declared)
-                error = self._static_error(request, document, found or {})
+                error = self._static_error(request, document, probed)
             except NylError as failure:
                 # Claims that cannot be checked stop this unit, but not the others.
                 error = failure.about(environment=identity.environment, unit=identity.name)
             request = replace(request, error=error)
             self.requests[identity.name] = request
             # From here on, a second unit of this run that wants the same resource is refused.
-            self._set_local(replace(request.unit, claims=request.reserved))
+            self._set_own_unit(replace(request.unit, claims=request.reserved))
             return request
 
     def has_static_claims(self, unit: RenderedUnit, source_commit: str) -> bool:
@@ -204,11 +208,11 @@ class ClaimGuard:
             declared = self._declared_at(source_commit).get((self._units.environment, unit.name, unit.kind))
         return declared is not None and declared.claims is not None
 
-    def _requester(self, document: DesiredUnit, ledger: Ledger) -> Claimant:
+    def _unit_before_request(self, document: DesiredUnit, ledger: Ledger) -> Claimant:
         """Return a unit with the claims that it has before its request."""
         identity = document.unit
         new = Claimant(identity.environment, identity.name, identity.kind, claims={}, uid=identity.uid)
-        unit = self._local.get(identity.name, new)
+        unit = self._own_units.get(identity.name, new)
         if not self._is_preview:
             return unit
         # Keep a reserved claim only if it is stored, which shows that a probe found the Terraform state empty. With one
@@ -217,34 +221,32 @@ class ClaimGuard:
         stored = recorded.claims if recorded else None
         return replace(unit, claims={**(stored or {}), **rules.established(unit.claims)})
 
-    def _wanted(self, document: DesiredUnit, found: Claims) -> Claims:
-        static = _document_claims(self._units, document) or {}
-        return {**static, **dict.fromkeys(found, ABSENT)}
-
-    def _remaining_competitors(self, document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> ClaimIndex:
-        declared = self._competitors(commit, work)
-        if work is Work.TEARDOWN and _is_explicit(document):
+    def _declarations_to_check(self, document: DesiredUnit, work: Work, ledger: Ledger, commit: str) -> ClaimIndex:
+        declared = self._competing_declarations(commit, work)
+        if work is Work.TEARDOWN and _is_teardown_by_command(document):
             # A declared unit that the same command has already torn down will not use the resource again.
-            return ClaimIndex(other for other in declared if not _is_removed_by_same_request(other, document, ledger))
+            return ClaimIndex(other for other in declared if not _is_torn_down_with(other, document, ledger))
         return declared
 
-    def _static_error(self, request: Request, document: DesiredUnit, found: Claims) -> NylError | None:
+    def _static_error(self, request: Request, document: DesiredUnit, probed: Claims) -> NylError | None:
         """Check the claims that are known before a unit starts."""
         if error := self._conflict_error(request):
-            if _is_explicit(document) and self._conflicts_only_before_move(request):
+            if _is_teardown_by_command(document) and self._conflicts_only_before_move(request):
                 return rules.with_reconcile_fix(request.unit, error)
             return error
         if error := self._successor_error(request, document):
             return error
-        return rules.preview_adoption_error(request.unit, found)
+        return rules.preview_adoption_error(request.unit, probed)
 
     def _conflicts_only_before_move(self, request: Request) -> bool:
         """Return whether a unit was moved here after the deployed commit, and HEAD has no conflict with it."""
         at_head = self._declared_at(self._units.workspace.head or request.source_commit)
         declaration = request.unit.declaration
-        if declaration not in at_head or declaration in self._declared_at(request.source_commit):
+        is_only_at_head = declaration in at_head and declaration not in self._declared_at(request.source_commit)
+        if not is_only_at_head:
             return False
-        return self._conflict_error(replace(request, declared=ClaimIndex(at_head.values()))) is None
+        request_at_head = replace(request, declared=ClaimIndex(at_head.values()))
+        return self._conflict_error(request_at_head) is None
 
     def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
         """Check a declared script's claims without reserving them.
@@ -253,17 +255,18 @@ class ClaimGuard:
         """
         with self._lock:
             self._sync_with(ledger)
-            recorded = self._local.get(unit.name) or Claimant(self._units.environment, unit.name, unit.kind, claims={})
-            recorded = replace(recorded, location=unit.location)
+            new = Claimant(self._units.environment, unit.name, unit.kind, claims={})
+            recorded = replace(self._own_units.get(unit.name, new), location=unit.location)
             wanted = rules.named_claims(unit.spec)
-            declared = self._competitors(source_commit, Work.EXECUTION)
-            added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
+            declared = self._competing_declarations(source_commit, Work.EXECUTION)
             request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
             if error := self._conflict_error(request):
                 return error
+            added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
             if error := rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added)):
                 return error
-            return rules.dropped_claims_warning(recorded, self._unclaimed(recorded, declared, source_commit))
+            dropped = self._dropped_claims(recorded, declared, source_commit)
+            return rules.dropped_claims_warning(recorded, dropped)
 
     def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
         """Add a planned teardown to `requests`. Call it before the plans start, because parts of it lack the lock.
@@ -274,35 +277,35 @@ class ClaimGuard:
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:
             return
-        for new in self._successors_to_read(request.unit, document, source_commit):
+        for new in self._possible_successors(request.unit, document, source_commit):
             is_comparable = new.environment == document.unit.environment and new.claims is not None
-            if not is_comparable or new.declaration in self._running_first:
+            if not is_comparable or new.declaration in self._assumed_to_run_first:
                 continue
             if _are_all_absent(find(new)):
-                self._running_first.add(new.declaration)
+                self._assumed_to_run_first.add(new.declaration)
         # Undo the first request, and repeat it without the units that will have run by then.
-        self._set_local(request.unit)
+        self._set_own_unit(request.unit)
         self.request(document, Work.TEARDOWN, ledger, source_commit)
 
     def confirm(self, name: str, found: Claims) -> NylError | None:
         """Check and record the claims that a unit's driver found. Return a refusal, and store it in the request."""
         with self._lock:
-            before = self.requests[name]
-            request = replace(before, wanted=dict(found), confirmed=True)
+            is_first_report = not self.requests[name].confirmed
+            request = replace(self.requests[name], wanted=dict(found), confirmed=True)
             # Later reports describe the unit's own changes, such as a new serial, and must not stop it halfway.
-            if not before.confirmed:
+            if is_first_report:
                 error = self._run_time_error(request, found)
                 if error is not None:
                     self.requests[name] = replace(request, confirmed=False, error=error)
-                    self._set_local(request.unit)
+                    self._set_own_unit(request.unit)
                     return error
             self.requests[name] = request
-            self._set_local(replace(request.unit, claims=request.wanted))
+            self._set_own_unit(replace(request.unit, claims=request.wanted))
             return None
 
     def _run_time_error(self, request: Request, found: Claims) -> NylError | None:
         """Check the first claims that a driver reports, before its first effect."""
-        self._reread_competitors(request)
+        self._reread_other_states(request)
         error = self._conflict_error(request) or rules.continuity_error(request.unit, found)
         if self._is_preview and request.work is Work.TEARDOWN:
             # Removing a preview must not destroy resources that existed before it.
@@ -339,21 +342,21 @@ class ClaimGuard:
         """The owners in each other environment, or the error that prevents reading its state."""
         return dict(_other_environments(self._states, self._units.environment))
 
-    def _set_local(self, unit: Claimant) -> None:
-        self._local[unit.name] = unit
-        self._local_index.add(unit)
+    def _set_own_unit(self, unit: Claimant) -> None:
+        self._own_units[unit.name] = unit
+        self._own_index.add(unit)
 
     def _sync_with(self, ledger: Ledger) -> None:
         """Synchronize with the ledger, from which units disappear as they are torn down or released."""
-        for name in self._local.keys() & ledger.dropped:
-            del self._local[name]
+        for name in self._own_units.keys() & ledger.dropped:
+            del self._own_units[name]
         for name, document in ledger.recorded.items():
-            if name not in self._local and document.unit.uid is not None:
-                self._set_local(_recorded_claimant(self._units, document, ledger.observed_of(name)))
+            if name not in self._own_units and document.unit.uid is not None:
+                self._set_own_unit(_recorded_claimant(self._units, document, ledger.observed_of(name)))
         # These units have a dead run's record that this run has yet to import.
         pending = set(ledger.takeover.pending)
         unfinished = _unfinished_claimants(self._units, ledger.snapshot) if pending else ()
-        self._unfinished = [unit for unit in unfinished if unit.name in pending]
+        self._dead_run_units = [unit for unit in unfinished if unit.name in pending]
 
     def _readable_other_states(self) -> list[ClaimIndex]:
         return [units for units in self._other_states.values() if isinstance(units, ClaimIndex)]
@@ -362,15 +365,15 @@ class ClaimGuard:
         for units in self._readable_other_states():
             yield from units
 
-    def _owners(self) -> list[Claimant]:
+    def _all_owners(self) -> list[Claimant]:
         """Return the recorded and started units of all environments."""
-        return [*self._local.values(), *self._unfinished, *self._units_of_other_states()]
+        return [*self._own_units.values(), *self._dead_run_units, *self._units_of_other_states()]
 
     def _possible_owners(self, claims: Claims) -> list[Claimant]:
-        """Like `_owners`, but use the indexes to leave out most of the units that have none of `claims`."""
-        names = dict.fromkeys(unit.name for unit in self._local_index.candidates(claims))
-        owners = [self._local[name] for name in names if name in self._local]
-        owners += self._unfinished
+        """Like `_all_owners`, but use the indexes to leave out most of the units that have none of `claims`."""
+        names = dict.fromkeys(unit.name for unit in self._own_index.candidates(claims))
+        owners = [self._own_units[name] for name in names if name in self._own_units]
+        owners += self._dead_run_units
         for units in self._readable_other_states():
             owners += units.candidates(claims)
         return owners
@@ -400,7 +403,7 @@ class ClaimGuard:
     def _teardown_conflict(self, request: Request, owners: list[Claimant], declared: list[Claimant]) -> NylError | None:
         if request.unit.is_script:
             declared = [other for other in declared if not self._is_later_name(other, request)]
-        users = (*owners, *declared, *self._refused_units(), *self._new_units_with_claims(request))
+        users = (*owners, *declared, *self._refused_units(), *self._successors_with_claims(request))
         return rules.teardown_error(request.unit, request.wanted, users, in_preview=self._is_preview)
 
     def _refused_units(self) -> Iterator[Claimant]:
@@ -414,8 +417,8 @@ class ClaimGuard:
 
         Otherwise two scripts that swap their resources would block each other.
         """
-        is_local_script = owner.is_script and owner.environment == self._units.environment
-        if not is_local_script or request.unit.is_same_unit(owner):
+        is_own_script = owner.is_script and owner.environment == self._units.environment
+        if not is_own_script or request.unit.is_same_unit(owner):
             return owner
         return rules.without_dropped_claims(owner, self._rendered_units(request.source_commit))
 
@@ -432,7 +435,7 @@ class ClaimGuard:
         is_rename = declared.environment == request.unit.environment and request.unit.name in declared.former_names
         return is_rename and declared.declaration not in self._declared_at(request.source_commit)
 
-    def _unclaimed(self, recorded: Claimant, declared: ClaimIndex, commit: str) -> list[str]:
+    def _dropped_claims(self, recorded: Claimant, declared: ClaimIndex, commit: str) -> list[str]:
         """Return the claims of a recorded script that no declaration has any longer."""
         names = recorded.claims or {}
         claimed: dict[str, str | None] = {}
@@ -443,36 +446,37 @@ class ClaimGuard:
                 claimed |= rules.named_claims(unit.spec)
         return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
 
-    def _new_units_with_claims(self, request: Request) -> Iterator[Claimant]:
+    def _successors_with_claims(self, request: Request) -> Iterator[Claimant]:
         """Yield the declared units with the claims that `establish` found for them."""
-        if not self._new_unit_claims:
+        if not self._successor_claims:
             return
         for unit in request.declared:
-            claims = self._new_unit_claims.get(unit.declaration)
+            claims = self._successor_claims.get(unit.declaration)
             if isinstance(claims, Mapping):
                 yield replace(unit, claims=claims)
 
     def _successor_error(self, request: Request, document: DesiredUnit) -> NylError | None:
         """Refuse a teardown while a new unit may be the leaving one under another name, even on a migrated state."""
-        if request.work is not Work.TEARDOWN or _is_explicit(document):
+        if request.work is not Work.TEARDOWN or _is_teardown_by_command(document):
             return None
         unit = request.unit
         before = self._declared_at(document.source_commit)
-        owners = self._owners()
+        owners = self._all_owners()
         # 1. A new unit has not run yet, and has the same name or source, or claims that are unknown or were refused.
-        not_run_yet = [other for other in request.declared if other.declaration not in self._running_first]
+        not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
         if error := rules.successor_error(unit, before, not_run_yet, owners):
             return error
         # 2. `establish` could not read a new unit's claims.
         for new in rules.unproven_units(unit, before, request.declared, owners):
-            claims_or_reason = self._new_unit_claims.get(new.declaration)
-            # This job is not expected to have another environment's credentials.
-            if isinstance(claims_or_reason, str) and new.environment == unit.environment:
+            if new.environment != unit.environment:
+                continue  # This job is not expected to have another environment's credentials.
+            claims_or_reason = self._successor_claims.get(new.declaration)
+            if isinstance(claims_or_reason, str):
                 return rules.unknown_claims_error(unit, new, claims_or_reason)
         # 3. `establish` found that a new unit uses one of the leaving unit's resources.
-        return rules.teardown_error(unit, rules.established(unit.claims), self._new_units_with_claims(request))
+        return rules.teardown_error(unit, rules.established(unit.claims), self._successors_with_claims(request))
 
-    def _reread_competitors(self, request: Request) -> None:
+    def _reread_other_states(self, request: Request) -> None:
         """Reread environments that may take the same resource, now that this unit's start record is visible to them.
 
         Of two runs that start concurrently, at least one therefore sees the other.
@@ -486,19 +490,21 @@ class ClaimGuard:
             return
         candidates = request.declared.candidates(request.wanted)
         competing = {unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)}
-        for name in competing & self._other_states.keys() & self._units.workspace.worktree.declared.keys():
+        declared_environments = self._units.workspace.worktree.declared.keys()
+        for name in competing & self._other_states.keys() & declared_environments:
             self._other_states[name] = _environment_claimants(self._states, name)
 
-    def _competitors(self, source_commit: str, work: Work) -> ClaimIndex:
+    def _competing_declarations(self, source_commit: str, work: Work) -> ClaimIndex:
         """Return the declarations that may claim a unit's resources: those at the source commit and at HEAD.
 
         An execution ignores its own environment at HEAD, where the same unit may have another name or kind.
         """
-        if (source_commit, work) not in self._competitor_indexes:
-            self._competitor_indexes[source_commit, work] = ClaimIndex(self._list_competitors(source_commit, work))
-        return self._competitor_indexes[source_commit, work]
+        key = (source_commit, work)
+        if key not in self._competing_cache:
+            self._competing_cache[key] = ClaimIndex(self._list_competing_declarations(source_commit, work))
+        return self._competing_cache[key]
 
-    def _list_competitors(self, source_commit: str, work: Work) -> Iterator[Claimant]:
+    def _list_competing_declarations(self, source_commit: str, work: Work) -> Iterator[Claimant]:
         head = self._units.workspace.head or source_commit
         yield from self._declared_at(source_commit).values()
         if head == source_commit:
@@ -540,7 +546,7 @@ def claim_warnings(
     for name, unit in prepared.units.items():
         resolution = resolver.resolutions[name]
         is_selected = only is None or name in only
-        if not is_selected or not _needs_check(unit, resolution, ledger, planning=planning):
+        if not is_selected or not _needs_claim_check(unit, resolution, ledger, planning=planning):
             continue
         is_checked_later = _is_checked_later(unit, resolution, planning=planning)
         problem = guard.script_problem(unit.rendered, ledger, prepared.source.commit)
@@ -551,14 +557,14 @@ def claim_warnings(
     return warnings
 
 
-def _needs_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledger, *, planning: bool) -> bool:
+def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledger, *, planning: bool) -> bool:
     """Return whether a unit is a script whose claims have changed, or that a plan expects to run with claims."""
     spec = unit.rendered.spec
     has_named_claims = unit.is_script and "claims" in spec
     if resolution.is_skipped or not has_named_claims:
         return False
     document = ledger.desired_of(unit.name)
-    if document is not None and _is_explicit(document):
+    if document is not None and _is_teardown_by_command(document):
         # Its teardown deletes the resources of its recorded claims.
         return False
     recorded = rules.script_claims(document, ledger.observed_of(unit.name)) if document else {}
@@ -574,7 +580,7 @@ def _is_checked_later(unit: CheckedUnit, resolution: "Resolution", *, planning: 
     return resolution.status is not DecisionStatus.CURRENT
 
 
-def _is_explicit(document: DesiredUnit) -> bool:
+def _is_teardown_by_command(document: DesiredUnit) -> bool:
     """Return whether a command requested the teardown, rather than the removal of the unit's declaration."""
     return document.deletion is not None and document.deletion.requested is not None
 
@@ -598,21 +604,22 @@ def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | No
     return static_claims(unit.rendered, driver, source)
 
 
-def _is_removed_by_same_request(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
+def _is_torn_down_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
     """Return whether the command that tears down `leaving` has already torn down a declared unit, as --all does."""
     if declared.environment != ledger.snapshot.environment:
         return False
     document = ledger.desired_of(declared.name)
     if document is None:
         return False
+    # A torn-down unit keeps only a held document without a uid. Any other unit may still use the resource.
     if document.hold is None or document.unit.uid:
-        # Such a unit is held and has no incarnation, and so no uid. Any other unit may still use the resource.
         return False
     deletion = leaving.deletion
-    if not (deletion and deletion.requested):
+    if deletion is None or deletion.requested is None:
         return False
-    # Either the command tears down the whole environment, or the hold has the time of its request.
-    return deletion.reason is DeletionReason.DECOMMISSION or document.hold.at == deletion.requested.at
+    tears_down_all = deletion.reason is DeletionReason.DECOMMISSION
+    is_held_by_same_command = document.hold.at == deletion.requested.at
+    return tears_down_all or is_held_by_same_command
 
 
 def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
@@ -620,7 +627,8 @@ def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | N
     project = states.workspace.worktree
     found = dict[str, ReadState | NylError]()
     declared = project.declared
-    if own in project.environments and project.environments[own].is_preview:
+    is_preview = own in project.environments and project.environments[own].is_preview
+    if is_preview:
         from nyl.engine.prepare.previews import states_outside_checkout
 
         # A pull request can hide an owner by editing or deleting its Environment.
@@ -634,12 +642,12 @@ def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | N
             # Other errors mean that the branch holds no usable state, for example because the state was moved.
             if error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
                 found[name] = error
-    # An uninitialized environment is included, so that `_reread_competitors` notices its first run.
+    # An uninitialized environment is included, so that `_reread_other_states` notices its first run.
     names = found.keys() | (declared.keys() - {own})
-    return {name: _claimants(states, found.get(name)) for name in sorted(names)}
+    return {name: _index_owners(states, found.get(name)) for name in sorted(names)}
 
 
-def _claimants(states: States, state: ReadState | NylError | None) -> ClaimIndex | NylError:
+def _index_owners(states: States, state: ReadState | NylError | None) -> ClaimIndex | NylError:
     """Index the recorded and started units of a state. None stands for an uninitialized environment."""
     if state is None:
         return ClaimIndex()
@@ -673,8 +681,10 @@ def _recorded_claims(
         return rules.script_claims(document, observed)
     if observed and observed.claims:
         return observed.claims
-    if document.claims is not None or document.unit.uid is None:
+    if document.claims is not None:
         return document.claims
+    if document.unit.uid is None:  # It never ran, or was torn down.
+        return None
     # Earlier versions stored no claims, so they are derived from the unit's source.
     claims = _derive_claims(units, document)
     if claims and applied:
@@ -705,4 +715,4 @@ def _environment_claimants(states: States, name: str) -> ClaimIndex | NylError:
     """Fetch the current claims of a declared environment, or return the error that prevents it."""
     states.invalidate()
     environment = states.workspace.worktree.environments[name]
-    return _claimants(states, states.read_all([environment]).get(name))
+    return _index_owners(states, states.read_all([environment]).get(name))

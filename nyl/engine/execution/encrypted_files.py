@@ -39,7 +39,7 @@ def guarded(
     If the unit opens one, it fails with that error, unless it is uncertain or the operation is a manual command.
     """
     may_have_effects = not _starts_read_only(driver, operation)
-    guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, removes=removes_encrypted_files(driver))
+    guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, deletes=removes_encrypted_files(driver))
     # The context calls these when it resets the checkout, and when the driver submits its plan with `context.confirm`.
     context.restore = guard.restore
     context.before_effects = guard.before_effects
@@ -78,11 +78,11 @@ class _Guard:
     """Watches the encrypted files, and locks or removes them once the unit may have effects."""
 
     def __init__(
-        self, errors: Mapping[Path, NylError], restore: Callable[[], object], *, may_have_effects: bool, removes: bool
+        self, errors: Mapping[Path, NylError], reset: Callable[[], object], *, may_have_effects: bool, deletes: bool
     ) -> None:
-        self._removes = removes
+        self._deletes_files = deletes
         self._errors = errors
-        self._reset_checkout = restore
+        self._reset_checkout = reset
         self._may_have_effects = may_have_effects
         self._watch: Watch | None = None
         self._opened: set[Path] = set()
@@ -95,7 +95,7 @@ class _Guard:
         if self._watch is not None and not self._may_have_effects:
             return  # While the unit only plans, the watch is enough.
         for file in files:
-            if self._removes:
+            if self._deletes_files:
                 file.unlink()
             else:
                 file.chmod(0)

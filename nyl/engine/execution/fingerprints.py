@@ -65,11 +65,11 @@ class Fingerprints(Struct):
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
         admitted = admit_unit(spec, self.environ, provider=None, machine=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
-            layout = self.workplace(unit.name)
+            checkouts = self.workplace(unit.name)
             # Fingerprints also run when no unit changed, so they do not fetch unrelated submodules.
             # An unavailable Git filter fails the unit when it starts. An error here would stop the whole environment.
-            directories = slot.prepare(layout, all_submodules=False, check_filters=False)
-            roots = layout.roots(directories)
+            directories = slot.prepare(checkouts, all_submodules=False, check_filters=False)
+            roots = checkouts.roots(directories)
             project_directory = directories.pop(MAIN)  # in the source commit; the rest belong to fields like `source`
             masker = tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name])
             context = UnitContext(
@@ -79,7 +79,7 @@ class Fingerprints(Struct):
                 checkouts=directories,
                 masker=masker,
                 cancellation=self.cancellation,
-                revision=layout.contents[MAIN].commit,
+                revision=checkouts.contents[MAIN].commit,
                 roots=roots,
             )
             try:
@@ -107,8 +107,7 @@ class KeyInputs(Struct, frozen=True):
     def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
         """Return a unit's input record, or None if its fingerprint is skipped."""
         record = self.inputs[unit.name].record
-        declared = self.contents[unit.name].inputs
-        argv = declared.fingerprint
+        argv = self._fingerprint_program(unit)
         if argv is None:
             return record
         if self.fingerprints is None:
@@ -125,16 +124,16 @@ class KeyInputs(Struct, frozen=True):
             with suppress(NylError):  # computing the unit's key raises the error again, and reports it
                 self(unit, unit.rendered.spec)
 
-        ahead = {unit.name: unit for unit in self._independent(units)}
-        self._attempted.extend(ahead)
-        yield from workers.map(lambda name: partial(evaluate, ahead[name]), ahead)
+        by_name = {unit.name: unit for unit in self._evaluable_early(units)}
+        self._attempted.extend(by_name)
+        yield from workers.map(lambda name: partial(evaluate, by_name[name]), by_name)
 
     def evaluate_ahead(self, units: Iterable[CheckedUnit], concurrency: int) -> None:
         """Like `evaluate_in_job`, but use new threads and wait for them. Computing a key repeats a failed program."""
         if self._attempted:
             # `evaluate_in_job` has done this. Repeating it would only run the failed programs once more.
             return
-        ahead = self._independent(units)
+        ahead = self._evaluable_early(units)
         if len(ahead) <= 1:
             return
         from concurrent.futures import ThreadPoolExecutor
@@ -144,12 +143,15 @@ class KeyInputs(Struct, frozen=True):
             for future in futures:
                 future.exception()  # waits without raising
 
-    def _independent(self, units: Iterable[CheckedUnit]) -> list[CheckedUnit]:
+    def _evaluable_early(self, units: Iterable[CheckedUnit]) -> list[CheckedUnit]:
         """Return the units with a fingerprint whose spec needs no value from another unit or from a promotion."""
         independent = []
         for unit in units:
-            if not self.contents[unit.name].inputs.fingerprint:
+            if not self._fingerprint_program(unit):
                 continue
             if not unit.references and not unit.promotions:
                 independent.append(unit)
         return independent
+
+    def _fingerprint_program(self, unit: CheckedUnit) -> tuple[str, ...] | None:
+        return self.contents[unit.name].inputs.fingerprint

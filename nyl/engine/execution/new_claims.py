@@ -32,6 +32,7 @@ from nyl.units.outcomes import Failed, FailureCategory, PlanOutcome
 
 if TYPE_CHECKING:
     from nyl.engine.execution.executor import UnitExecutor
+    from nyl.engine.prepare.units import CheckedUnit
     from nyl.units.context import UnitContext
 
 _ABORT_PLAN = Failed(FailureCategory.OWNERSHIP, retryable=True, message="only its claims were requested")
@@ -116,15 +117,9 @@ def probe_claims(
     name = document.unit.name
     spec = document.resolved_spec
     unit = prepared.units[name]
-    found = list[Claims]()
-    can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
-    # A script's spec already lists its claims. Published manifests record their owner instead, and the probe passes no
-    # receipt, so the driver would reject the unit's own manifests.
-    if unit.is_script or unit.rendered.kind == PUBLICATION_KIND or not can_probe:
+    if not _needs_probe(unit, spec, observed):
         return {}
-    if observed is not None and established(observed.claims):
-        # It has used a Terraform state before. At run time, the guard checks that it still finds the same one.
-        return {}
+    found: list[Claims] = []
 
     def act(context: "UnitContext") -> Claims | Failed:
         def record_and_abort(claims: Mapping[str, str]) -> Failed:
@@ -148,6 +143,22 @@ def probe_claims(
     if isinstance(result, Failed):
         return replace(result, started=False)  # the unit has only planned
     return result
+
+
+def _needs_probe(unit: "CheckedUnit", spec: Mapping[str, Any], observed: ObservedUnit | None) -> bool:
+    can_probe = has_claims(unit.driver, spec) and Capability.PLAN in unit.driver.capabilities(spec)
+    if not can_probe:
+        return False
+    if unit.is_script:
+        return False  # Its spec already lists its claims.
+    if unit.rendered.kind == PUBLICATION_KIND:
+        # Published manifests record their owner themselves. The probe passes no receipt, so the driver would mistake
+        # the unit's own manifests for those of another unit.
+        return False
+    # A unit with an established claim has used a Terraform state before. `ClaimGuard` checks at run time that the unit
+    # still finds the same state.
+    has_used_state = observed is not None and bool(established(observed.claims))
+    return not has_used_state
 
 
 def _without_references(value: Any) -> Any:

@@ -105,7 +105,7 @@ def desired_document(
     rendered = unit.rendered
     uid = recorded.unit.uid if recorded else None
     # A new incarnation must not inherit the resources or names of one that was torn down.
-    continued = recorded if uid else None
+    same_incarnation = recorded if uid else None
     identity = UnitIdentity(facts.environment, unit.name, uid or new_id(), rendered.api_version, rendered.kind)
     document = DesiredUnit(
         unit=identity,
@@ -119,10 +119,10 @@ def desired_document(
         provenance=resolution.provenance,
         readiness=resolution.readiness,
         extra=recorded.extra if recorded else {},
-        claims=continued.claims if continued else None,
-        former_names=former_names(continued) if continued else (),
+        claims=same_incarnation.claims if same_incarnation else None,
+        former_names=former_names(same_incarnation) if same_incarnation else (),
     )
-    if recorded is not None and _equivalent(recorded, document):
+    if recorded is not None and _is_equivalent(recorded, document):
         # Otherwise each later commit to the producers' state would rewrite the document.
         return recorded
     return document
@@ -215,9 +215,8 @@ def receipt_checkpoint(
     from nyl.units.admission import requested_variables
 
     declared = unit.rendered.outputs
-    outputs = {
-        name: value for name, value in outcome.outputs.items() if name in declared and not declared[name].sensitive
-    }
+    public_names = {name for name, output in declared.items() if not output.sensitive}
+    outputs = {name: value for name, value in outcome.outputs.items() if name in public_names}
     receipt = Receipt(
         execution_key=document.execution_key,
         behavior_version=unit.driver.behavior_version,
@@ -256,8 +255,20 @@ def condition_checkpoint(
 
     It keeps the previous receipt and claims, any record of `nyl exec` (a "repair"), and a teardown's progress.
     """
+    condition = _condition(facts, document, outcome, now, work)
+    receipt = recorded.receipt if recorded else None
+    teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
+    claims = recorded.claims if recorded else {}
+    observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
+    # A driver returns `Failed` only if there were no unreported effects. Otherwise it returns `Uncertain`.
+    return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
+
+
+def _condition(
+    facts: RunFacts, document: DesiredUnit, outcome: Failed | Uncertain, now: Instant, work: Work
+) -> Condition:
     if isinstance(outcome, Failed):
-        condition = Condition(
+        return Condition(
             state=ConditionState.FAILED,
             run=facts.run,
             since=now,
@@ -268,26 +279,19 @@ def condition_checkpoint(
             work=work,
             unstarted=not outcome.started and work is Work.EXECUTION,
         )
-    else:
-        condition = Condition(
-            state=ConditionState.UNCERTAIN,
-            run=facts.run,
-            since=now,
-            reason=outcome.reason,
-            execution_key=document.execution_key,
-            category=str(outcome.category) if outcome.category else None,
-            retryable=False,
-            work=work,
-            unstarted=False,
-            # An uncertain outcome has a category only if the unit must wait for a person before any retry.
-            needs_operator=outcome.category is not None,
-        )
-    receipt = recorded.receipt if recorded else None
-    teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
-    claims = recorded.claims if recorded else {}
-    observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
-    # A driver returns `Failed` only if there were no unreported effects. Otherwise it returns `Uncertain`.
-    return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
+    return Condition(
+        state=ConditionState.UNCERTAIN,
+        run=facts.run,
+        since=now,
+        reason=outcome.reason,
+        execution_key=document.execution_key,
+        category=str(outcome.category) if outcome.category else None,
+        retryable=False,
+        work=work,
+        unstarted=False,
+        # An uncertain outcome has a category only if the unit must wait for a person before any retry.
+        needs_operator=outcome.category is not None,
+    )
 
 
 def new_artifacts(results: Mapping[str, Checkpoint]) -> dict[str, Mapping[str, Data]]:
@@ -317,9 +321,9 @@ def used_approval(facts: RunFacts, ended: Ended) -> Data | None:
     """Like `approval_of`, but also record whether the approval covered only the plan's outline."""
     record = approval_of(facts, ended.started.decision)
     by_outline = isinstance(ended.outcome, Succeeded | Removed) and ended.outcome.by_outline
-    if record is None or not by_outline:
-        return record
-    return {**record, "outline": True}
+    if record is not None and by_outline:
+        return {**record, "outline": True}
+    return record
 
 
 def approvals_of(facts: RunFacts, decisions: Mapping[str, Decision]) -> dict[str, Data]:
@@ -347,7 +351,7 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
     return details
 
 
-def _equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
+def _is_equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
     """Compare two documents, except for former names, secrets' positions, and where producers' receipts were read."""
     comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
     if comparable != document:

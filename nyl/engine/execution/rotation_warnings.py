@@ -59,11 +59,7 @@ class PendingRotation(Struct, frozen=True):
         to_recover = [name for name, condition in failures.items() if not condition.retryable]
         fix = self._commands(reapplied, to_recover, failures)
         fix = self._with_earlier_steps(fix, failures)
-        repeated = dict.fromkeys((*reapplied, *to_recover))
-        if one_offs := [name for name in repeated if is_one_off(self.prepared.units[name])]:
-            fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
-        # A secret's versions do not show which is newer, and someone may have deployed a rotation before merging it.
-        fix = Sentence(fix, "; if the deployed value is the newer one, merge it instead")
+        fix = self._with_cautions(fix, repeated=[*reapplied, *to_recover])
         if can_redeploy and not self.redeploys:
             fix = Sentence(fix, "; to deploy rotations automatically, set `redeploy = true` under [secrets]")
         message = self._message
@@ -101,6 +97,13 @@ class PendingRotation(Struct, frozen=True):
             resume = f"resume {enumerated(dict.fromkeys(held))} first, so that all units get the new value together"
             fix = Sentence(resume, "; otherwise, ", fix)
         return fix
+
+    def _with_cautions(self, fix: Sentence, repeated: list[str]) -> Sentence:
+        """Append what to check before the commands run the `repeated` units again."""
+        if one_offs := [name for name in dict.fromkeys(repeated) if is_one_off(self.prepared.units[name])]:
+            fix = Sentence(fix, f"; first check that it is safe to repeat {enumerated(one_offs)}")
+        # nyl cannot determine which value is newer, and someone may have deployed a rotation before merging it.
+        return Sentence(fix, "; if the deployed value is the newer one, merge it instead")
 
     @property
     def _opening_words(self) -> str:

@@ -13,7 +13,7 @@ A run uses `check_file` to reject an outdated file, `redeployed_keys` to decide 
 receipt, and `warnings` for its report. `plan` and `status` report with `plan_warnings`. None depends on another's call.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from datetime import timedelta
 from functools import cached_property
 
@@ -39,7 +39,7 @@ from nyl.state.model.documents import Condition, ConditionState, LifecycleState,
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 
-_REMINDER = timedelta(days=30)
+_REMINDER_PERIOD = timedelta(days=30)
 """How long after the file's last edit a rotation counts as reported, even if no deployment has recorded that."""
 
 
@@ -56,11 +56,9 @@ class Rotations:
         self._keys_by_unit = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
         # Read now, so that no file or fetch can come between a unit's execution and its receipt.
         self._current_file = self._file.current
-        self._unrecorded_versions = self._versions_in_source_commits()
+        self._assumed_versions = self._versions_in_source_commits()
         """Unit -> key -> its assumed version, for the receipts that record none."""
-        self._old_at_start = [
-            each for name in self._keys_by_unit for each in self._old_secrets(name, snapshot.observed.get(name))
-        ]
+        self._old_at_start = self._old_secrets_of(self._keys_by_unit, snapshot.observed.get)
         self._redeploys = self._workspace.config.secrets.redeploy
 
     def check_file(self) -> list[Diagnostic]:
@@ -124,41 +122,39 @@ class Rotations:
         A pull request also gets a warning if its merge will not start the units that `secrets.redeploy` would run.
         """
         names = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
-        old = [each for name in names for each in self._old_secrets(name, ledger.observed_of(name))]
+        old = self._old_secrets_of(names, ledger.observed_of)
+        # `secrets.redeploy` updates some of these units. The others may need --reapply.
         redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
-        running = {each.unit for each in redeployed}
+        redeployed_units = {each.unit for each in redeployed}
+        others = [each for each in old if each.unit not in redeployed_units]
         stays_at_kept_commit = self._stays_at_kept_commit(is_status=is_status)
         needs_reapply = _needs_reapply_at_kept_commit if stays_at_kept_commit else _needs_reapply
-        remaining = [
-            each
-            for each in old
-            if each.unit not in running
-            and needs_reapply(self._prepared.units[each.unit], resolutions[each.unit], ledger)
-        ]
-        warnings = self._reapply_warnings(remaining, _failures(resolutions, ledger))
+        units = self._prepared.units
+        to_reapply = [each for each in others if needs_reapply(units[each.unit], resolutions[each.unit], ledger)]
+        warnings = self._reapply_warnings(to_reapply, _failed_units(resolutions, ledger))
         # Merging a pull request does not deploy a promoted environment.
         if redeployed and self._commit_under_review and self._prepared.environment.source.promotion_path:
-            warnings.append(self._warning_facts(redeployed).promoted_warning())
-        return self._with_deployed_commit(warnings, stays_at_kept_commit=stays_at_kept_commit)
+            warnings.append(self._pending_rotation(redeployed).promoted_warning())
+        return self._with_source_options(warnings, stays_at_kept_commit=stays_at_kept_commit)
 
     def _stays_at_kept_commit(self, *, is_status: bool) -> bool:
         """Return whether all units stay at a commit that a person has deployed with a rollback or with --source."""
         # The state's `override` records that deployment. It `is_complete` if the commit applies to every unit.
         kept = kept_version(self._prepared.environment, self._state.override)
+        if kept is None or not kept.is_complete:
+            return False
         # Except for a pull request's plan, a plan or a run replaces that commit with its own source commit.
-        return kept is not None and kept.is_complete and (is_status or self._commit_under_review is not None)
+        return is_status or self._commit_under_review is not None
 
-    def _reapply_warnings(self, remaining: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
-        reported = [each for each in remaining if self._needs_warning(each, failures)]
+    def _reapply_warnings(self, secrets: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
+        reported = [each for each in secrets if self._needs_warning(each, failures)]
         if not reported:
             return []
         related = self._related_failures({each.key for each in reported}, failures)
-        facts = self._warning_facts(reported)
-        return [facts.reapply_warning(related, can_redeploy=any(map(self._can_redeploy, reported)))]
+        rotation = self._pending_rotation(reported)
+        return [rotation.reapply_warning(related, can_redeploy=any(map(self._can_redeploy, reported)))]
 
-    def _with_deployed_commit(
-        self, warnings: list[Diagnostic], *, stays_at_kept_commit: bool
-    ) -> tuple[Diagnostic, ...]:
+    def _with_source_options(self, warnings: list[Diagnostic], *, stays_at_kept_commit: bool) -> tuple[Diagnostic, ...]:
         """Add options such as `--source HOTFIX` to the fixes, so that they deploy the secret but no other commit."""
         if stays_at_kept_commit:
             environment = self._prepared.environment
@@ -169,25 +165,31 @@ class Rotations:
         options = RunOptions(source.override, bool(source.worktree), no_destroy=source.is_promoted_rollback)
         return with_run_options(warnings, self._prepared.name, options)
 
+    def _old_secrets_of(
+        self, units: Iterable[str], observed_of: Callable[[str], ObservedUnit | None]
+    ) -> list[OldSecret]:
+        return [secret for name in units for secret in self._old_secrets(name, observed_of(name))]
+
     def _old_secrets(self, name: str, observed: ObservedUnit | None) -> Iterator[OldSecret]:
         """Yield the versions in a unit's receipt that the file has replaced."""
         if observed is None or observed.receipt is None:
             return
-        recorded = observed.receipt.secret_versions
-        deployed = recorded or self._unrecorded_versions.get(name, {})
-        for key, version in self._current_file.versions(self._keys_by_unit[name] & deployed.keys()).items():
+        in_receipt = observed.receipt.secret_versions
+        deployed = in_receipt or self._assumed_versions.get(name, {})
+        in_file = self._current_file.versions(self._keys_by_unit[name] & deployed.keys())
+        for key, version in in_file.items():
             if version != deployed[key]:
-                response = self._response(self._prepared.units[name], key, is_recorded=bool(recorded))
+                response = self._response(self._prepared.units[name], key, is_version_assumed=not in_receipt)
                 yield OldSecret(name, key, deployed[key], response)
 
-    def _response(self, unit: CheckedUnit, key: str, *, is_recorded: bool) -> Response:
-        """Classify how a unit responds to the rotation of one key. `is_recorded` is whether its receipt has versions.
+    def _response(self, unit: CheckedUnit, key: str, *, is_version_assumed: bool) -> Response:
+        """Classify how a unit responds to the rotation of one key.
 
         RUNS: it can run again. IGNORES: it needs the secret only while it runs. The others can be obstacles: it is
         HELD, is UNSAFE to repeat and may have stored the old value, or last ran with an UNKNOWN version.
         """
         # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
-        if key not in unit.rendered.secrets.values():
+        if _is_driver_secret(unit, key):
             return Response.IGNORES
         desired = self._state.desired.get(unit.name)
         if desired is not None and desired.hold is not None:
@@ -195,12 +197,13 @@ class Rotations:
         # An image build needs the secret only while it runs, and so does a migration, which has `forwardOnly: true`.
         if unit.rendered.kind == IMAGE_KIND:
             return Response.IGNORES
-        if recovery_policy(unit, unit.rendered.spec) is not RecoveryPolicy.CONVERGE:
+        is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
+        if not is_safe_to_repeat:
             return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE
         # Without recorded versions, those of the unit's source commit were assumed. But a unit receives the checkout's
         # secrets, which are the same only if the environment runs HEAD, as it does by default.
         runs_head = self._prepared.environment.source == EnvironmentSource()
-        if not is_recorded and not runs_head:
+        if is_version_assumed and not runs_head:
             return Response.UNKNOWN
         return Response.RUNS
 
@@ -237,21 +240,25 @@ class Rotations:
         if self._commit_under_review and secret.key in self._file.replaced_keys(self._prepared.source):
             return False
         unit = self._prepared.units[secret.unit]
-        # This is a one-off script, or a unit whose driver reads the secret itself.
-        may_never_rerun = is_one_off(unit) or secret.key not in unit.rendered.secrets.values()
-        if not may_never_rerun or not self._was_reported(secret.key):
-            return True
-        # It was reported before. Repeat that while it keeps `secrets.redeploy` from running the other units.
+        may_never_rerun = is_one_off(unit) or _is_driver_secret(unit, secret.key)
+        if may_never_rerun and self._was_reported(secret.key):
+            return self._affects_other_units(secret, failed)
+        return True
+
+    def _affects_other_units(self, secret: OldSecret, failed: Collection[str]) -> bool:
+        """Return whether a unit's old secret keeps other units from being redeployed, or may have made one fail."""
         if self._redeploys and secret in obstacles(self._old_at_start):
             return True
-        # For an UNSAFE unit, also repeat it if a unit with the same old version has failed, possibly on the new value.
-        failed_to_replace = {(each.key, each.version) for each in self._old_at_start if each.unit in failed}
-        return secret.response is Response.UNSAFE and (secret.key, secret.version) in failed_to_replace
+        if secret.response is not Response.UNSAFE:
+            return False
+        # Suppose that the script `db` still has the old password. `web` had it too, and has failed with the new one.
+        old_in_failed_units = {(each.key, each.version) for each in self._old_at_start if each.unit in failed}
+        return (secret.key, secret.version) in old_in_failed_units
 
     def _was_reported(self, key: str) -> bool:
         """Return whether an earlier deployment has reported a key's rotation, or the reminder has expired."""
         current = self._current_file
-        if current.modified and self._workspace.clock.now() - current.modified > _REMINDER:
+        if current.modified and self._workspace.clock.now() - current.modified > _REMINDER_PERIOD:
             return True
         version = current.versions([key])[key]
         receipts = (each.receipt for each in self._state.observed.values() if each.receipt)
@@ -261,9 +268,14 @@ class Rotations:
         """Return the failures of the units that use these keys, and of their dependents."""
         units = self._prepared.units
         readers = {name for name, requested in self._keys_by_unit.items() if requested & keys}
-        return {name: failures[name] for name in failures if reachable(name, lambda each: units[each].needs) & readers}
+        related: dict[str, Condition] = {}
+        for name, condition in failures.items():
+            unit_and_dependencies = reachable(name, lambda each: units[each].needs)
+            if unit_and_dependencies & readers:
+                related[name] = condition
+        return related
 
-    def _warning_facts(self, secrets: list[OldSecret]) -> PendingRotation:
+    def _pending_rotation(self, secrets: list[OldSecret]) -> PendingRotation:
         keys = {each.key for each in secrets}
         return PendingRotation(
             self._prepared,
@@ -275,6 +287,11 @@ class Rotations:
             obstacles=tuple(each for each in obstacles(self._old_at_start) if each.key in keys),
             unmerged=frozenset(keys & self._unmerged_keys),
         )
+
+
+def _is_driver_secret(unit: CheckedUnit, key: str) -> bool:
+    """Return whether only the driver reads one of a unit's secrets, so that it is not in the unit's `env.secrets`."""
+    return key not in unit.rendered.secrets.values()
 
 
 def _find_commit_under_review(invocation: Invocation, prepared: PreparedEnvironment) -> str | None:
@@ -293,7 +310,9 @@ def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, led
     recorded = ledger.snapshot.desired.get(unit.name)
     if recorded is None or recorded.hold is not None or recorded.lifecycle is not LifecycleState.ACTIVE:
         return False
-    return not is_forward_only(unit.rendered.spec) or _needs_reapply(unit, resolution, ledger)
+    if is_forward_only(unit.rendered.spec):
+        return _needs_reapply(unit, resolution, ledger)
+    return True
 
 
 def _needs_reapply(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
@@ -310,7 +329,7 @@ def _needs_reapply(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) ->
     return resolution.status in (DecisionStatus.CURRENT, DecisionStatus.DRIFTED)
 
 
-def _failures(resolutions: Mapping[str, Resolution], ledger: Ledger) -> dict[str, Condition]:
+def _failed_units(resolutions: Mapping[str, Resolution], ledger: Ledger) -> dict[str, Condition]:
     """Return the failures that a retry could resolve. An uncertain unit needs a look at its effects instead."""
     conditions = failed_executions(ledger, (name for name, each in resolutions.items() if not each.is_skipped))
     return {name: condition for name, condition in conditions.items() if condition.state is ConditionState.FAILED}

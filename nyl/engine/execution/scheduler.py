@@ -1,8 +1,8 @@
 """Start each unit as soon as its producers have finished and a *slot*, one of the run's worker threads, is free.
 
 `Scheduler.run` takes an *agenda* (`agenda.py`), which says which units are ready and what their results unblock. Its
-*ledger* is the run's view of the state. A *wave* runs the ready units and all that they unblock. `Scheduler._drain`
-is its loop, and `Dispatcher` has the threads.
+*ledger* is the run's view of the state. A *wave* runs the ready units and all that they unblock.
+`Scheduler._run_until_done` is its loop, and `Dispatcher` has the threads.
 
 Suppose that `app` depends on `db`. The result of `db` shares one push with the start record of `app`, and `app` starts
 only after that push succeeds. Results that arrive during a push share the next one. The push also reads new holds, so a
@@ -130,7 +130,7 @@ class Dispatcher:
     def start(self, started: Started) -> None:
         """Queue a unit for the next free slot."""
         self._timeouts[started.unit.name] = started.unit.rendered.timeout
-        self._futures[started.unit.name] = self._pool.submit(self._work, started)
+        self._futures[started.unit.name] = self._pool.submit(self._run_unit, started)
 
     def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
         """Run a deferred evaluation in a free slot. `timeout` only counts toward `due`."""
@@ -145,15 +145,15 @@ class Dispatcher:
         # Slot threads add entries meanwhile, so iterate over a copy.
         began = dict(self._began)
         ends = [at + self._timeouts[name] for name, at in began.items()]
-        queued = list(starting)
-        queued += [self._timeouts[name] for name in self._futures if name not in began]
-        if queued:
+        queued_timeouts = list(starting)
+        queued_timeouts += [self._timeouts[name] for name in self._futures if name not in began]
+        if queued_timeouts:
             # At worst, each queued unit waits for all running ones and then takes the longest timeout.
             now = self._clock.now()
-            has_free_slots = len(began) + len(queued) <= self._slots
+            has_free_slots = len(began) + len(queued_timeouts) <= self._slots
             free_at = now if has_free_slots else max([now, *ends])
-            turns = math.ceil(len(queued) / self._slots)
-            ends.append(free_at + max(queued) * turns)
+            turns = math.ceil(len(queued_timeouts) / self._slots)
+            ends.append(free_at + max(queued_timeouts) * turns)
         return max(ends, default=None)
 
     def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
@@ -216,7 +216,7 @@ class Dispatcher:
         else:
             self._results.put(Evaluated(name))
 
-    def _work(self, started: Started) -> None:
+    def _run_unit(self, started: Started) -> None:
         self._listener(UnitStarted(started.environment, started.unit.name, started.decision.reason, started.changed))
         began_at = self._clock.now()
         tick = self._clock.monotonic()
@@ -295,7 +295,7 @@ class Scheduler:
         self._listener = listener
         self._cancellation = cancellation
         self._lookahead = Lookahead(concurrency)
-        self._revoked_records: set[str] = set()
+        self._revoked_start_records: set[str] = set()
         """The units whose start records the next push removes."""
         self._must_push = False
         """Whether a result or a withdrawn start is waiting for a push."""
@@ -316,7 +316,8 @@ class Scheduler:
             # Otherwise, decide again on the wave's units, the newly held ones and their consumers. `advance` may have
             # left some to the next call of `ready`, as it does with inspections.
             if not self.outcome.unrecorded:
-                agenda.renew([*wave.depths, *agenda.ledger.holds])
+                wave_units = wave.depths.keys()
+                agenda.renew([*wave_units, *agenda.ledger.holds])
         return self.outcome
 
     def _run_wave(self, agenda: Agenda, ready: Iterable[str]) -> _Wave:
@@ -325,11 +326,11 @@ class Scheduler:
             wave = _Wave(agenda, dispatcher)
             wave.enqueue(ready)
             try:
-                self._drain(wave)
+                self._run_until_done(wave)
             except Exception:
                 # Record the results of the running units first, or the next run would find them uncertain.
                 self._stop(wave)
-                self._drain(wave)
+                self._run_until_done(wave)
                 raise
         return wave
 
@@ -349,21 +350,21 @@ class Scheduler:
         cannot_record = outcome.expired or outcome.interruption is not None
         return must_stop or cannot_record
 
-    def _drain(self, wave: _Wave) -> None:
+    def _run_until_done(self, wave: _Wave) -> None:
         """Collect results, decide on the units that they unblock, push and start, until nothing is left."""
         while wave.waiting or wave.dispatcher.pending or self._must_push:
             finished = self._collect(wave)
             self._check_stop(wave)
             for name in finished:
-                self._advance(name, wave)
-            names: list[str] = []
-            while self._has_room(wave, len(names)):
-                names.append(wave.dequeue())
-            self._push_and_start(names, wave)
+                self._queue_unblocked(name, wave)
+            dequeued: list[str] = []
+            while self._can_dequeue(wave, reserved_slots=len(dequeued)):
+                dequeued.append(wave.dequeue())
+            self._push_and_start(dequeued, wave)
 
     def _collect(self, wave: _Wave) -> list[str]:
         """Record and return the finished units, waiting for one if there is nothing else to do."""
-        has_work = self._must_push or self._has_room(wave)
+        has_work = self._must_push or self._can_dequeue(wave)
         results = wave.dispatcher.ended(self._cancellation, wait=not has_work, linger=self._lookahead.linger)
         for result in results:
             if isinstance(result, Ended):
@@ -376,7 +377,7 @@ class Scheduler:
                     raise result.error
         return [result.unit for result in results]
 
-    def _advance(self, name: str, wave: _Wave) -> None:
+    def _queue_unblocked(self, name: str, wave: _Wave) -> None:
         """Queue the units that waited only for `name`."""
         if wave.stopped:
             return
@@ -387,9 +388,9 @@ class Scheduler:
         if unblocked.stops:
             self._stop(wave)
 
-    def _has_room(self, wave: _Wave, starting: int = 0) -> bool:
-        """Return whether a unit is waiting, and a slot is free beside those of the `starting` units."""
-        return bool(wave.waiting) and wave.dispatcher.pending + starting < self._concurrency
+    def _can_dequeue(self, wave: _Wave, reserved_slots: int = 0) -> bool:
+        """Return whether a unit is waiting, and a slot is free in addition to the reserved ones."""
+        return bool(wave.waiting) and wave.dispatcher.pending + reserved_slots < self._concurrency
 
     def _check_stop(self, wave: _Wave) -> None:
         """Stop if the run was cancelled, its lease has expired, or a unit has failed under --fail-fast."""
@@ -413,7 +414,7 @@ class Scheduler:
 
     def _undo_start(self, name: str, agenda: Agenda) -> None:
         """Undo `_start` for a unit that had no effect: revoke its start record, and restore its desired document."""
-        self._revoke_record(name)
+        self._revoke_start_record(name)
         self.outcome.dispatched.remove(name)
         before = self._replaced_documents.pop(name)
         if before is None:
@@ -421,9 +422,9 @@ class Scheduler:
         else:
             agenda.ledger.desired[name] = before
 
-    def _revoke_record(self, name: str) -> None:
+    def _revoke_start_record(self, name: str) -> None:
         """Remove a start record with the next push. Without a result, it makes the unit uncertain if this run dies."""
-        self._revoked_records.add(name)
+        self._revoked_start_records.add(name)
         self._must_push = True
 
     def _record_unapproved_plan(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
@@ -448,7 +449,8 @@ class Scheduler:
     def _push_and_start(self, names: Collection[str], wave: _Wave) -> None:
         """Push the unrecorded results with the start records of `names`, and then give each name a slot."""
         starting = {name: wave.agenda.begin(name) for name in names if name not in wave.evaluations}
-        if not self._push_if_needed(names, starting, wave):
+        to_evaluate = [name for name in names if name not in starting]
+        if not self._push_if_needed(starting, to_evaluate, wave):
             # If a unit ran without a start record and this run died, the next run would not know about its effects.
             self._stop(wave)
             return
@@ -460,39 +462,40 @@ class Scheduler:
             elif not wave.stopped:
                 wave.dispatcher.evaluate(name, wave.evaluations[name], self._resolution_timeout)
 
-    def _push_if_needed(self, names: Collection[str], starting: Mapping[str, Started], wave: _Wave) -> bool:
+    def _push_if_needed(self, starting: Mapping[str, Started], to_evaluate: Collection[str], wave: _Wave) -> bool:
         """Push with a deadline that covers all running and starting work. Return False if the push failed."""
-        resolved_by = self._clock.now() + self._resolution_timeout
-        # An evaluation has no start record, and needs a push only to extend the lease.
-        outlasts_lease = bool(names) and resolved_by > self._session.lease.deadline
+        resolution_deadline = self._clock.now() + self._resolution_timeout
         has_records = self._must_push or bool(starting)
-        if not (has_records or outlasts_lease):
+        # An evaluation has no start record, and needs a push only to extend the lease.
+        needs_longer_lease = bool(to_evaluate) and resolution_deadline > self._session.lease.deadline
+        if not (has_records or needs_longer_lease):
             return True
         timeouts = [started.unit.rendered.timeout for started in starting.values()]
-        timeouts += [self._resolution_timeout for name in names if name not in starting]
+        timeouts += [self._resolution_timeout] * len(to_evaluate)
         # With no unit running, the lease must still cover deciding on units, preparing teardowns and the final commit.
-        due = wave.dispatcher.due(timeouts) or resolved_by
-        return self._push(starting, due + self._grace, wave)
+        latest_end = wave.dispatcher.due(timeouts) or resolution_deadline
+        return self._push(starting, latest_end + self._grace, wave)
 
     def _start_unless_prevented(self, name: str, started: Started, wave: _Wave) -> None:
         """Start a unit, unless the run has stopped or the push has brought a hold for it."""
         ledger = wave.agenda.ledger
-        if not wave.stopped and not ledger.is_held(name):
+        is_prevented = wave.stopped or ledger.is_held(name)
+        if not is_prevented:
             self._start(started, wave)
             return
         # `ledger.holds` has only the holds that were sent to this run, for which the session records no start.
         # `is_held` also covers a hold in the state, and one under the unit's former name.
         has_start_record = name not in ledger.holds
         if has_start_record:
-            self._revoke_record(name)
+            self._revoke_start_record(name)
         # Unless the run has stopped, the agenda now decides on the held unit and its consumers.
-        self._advance(name, wave)
+        self._queue_unblocked(name, wave)
 
     def _push(self, starting: Mapping[str, Started], deadline: Instant, wave: _Wave) -> bool:
         """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
         records = {name: started.document for name, started in starting.items()}
         approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
-        withdrawn = frozenset(self._revoked_records)
+        withdrawn = frozenset(self._revoked_start_records)
         succeeded = wave.dispatcher.succeeded
 
         def new_results() -> dict[str, Checkpoint]:
@@ -512,10 +515,10 @@ class Scheduler:
         self._must_push = False
         if not self._send(batch, wave.agenda.ledger):
             # The push may have arrived although it failed, with start records of units that will not start.
-            self._revoked_records.update(starting)
+            self._revoked_start_records.update(starting)
             return False
         self.outcome.unrecorded.clear()
-        self._revoked_records.clear()
+        self._revoked_start_records.clear()
         return True
 
     def _send(self, batch: Batch, ledger: Ledger) -> bool:
@@ -545,5 +548,5 @@ def _teardown_continues(ended: Ended, before: ObservedUnit | None) -> bool:
     outcome = ended.outcome
     if not (isinstance(outcome, Waiting) and outcome.again):
         return False
-    wait = before.teardown if before else None
-    return wait is None or wait.progress != outcome.progress
+    earlier_wait = before.teardown if before else None
+    return earlier_wait is None or earlier_wait.progress != outcome.progress

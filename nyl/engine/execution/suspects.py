@@ -26,10 +26,13 @@ def is_suspect(
     has_other_work = any(name in failing or name in stopped or has_change(name) for name in others)
     if unit in failing or not has_other_work:
         return True
-    for consumer in failing:
-        # The unit's producers do not count, unless their changes also reach the consumer without it.
-        causes = reachable(consumer, lambda name: () if name == unit else needs[name])
-        if unit in causes and not any(map(has_change, causes - {unit})):
+    for failed in failing:
+        # Search the dependencies of the failed unit, but leave out those that it reaches only through `unit`.
+        possible_causes = reachable(failed, lambda name: () if name == unit else needs[name])
+        if unit not in possible_causes:
+            continue
+        other_causes = possible_causes - {unit}
+        if not any(map(has_change, other_causes)):
             return True
     return False
 
@@ -44,7 +47,8 @@ def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, led
     needs = {name: unit.needs for name, unit in prepared.units.items()}
     failing = {row.unit for row in declared if _has_failed(row, ledger)}
     for name, stop in stops.items():
-        if is_suspect(name, needs, failing, stops, partial(_has_change, prepared, ledger, reports, name)):
+        has_change = partial(_has_change, prepared, ledger, reports, name)
+        if is_suspect(name, needs, failing, stopped=stops, has_change=has_change):
             reports[name] = replace(reports[name], stop=replace(stop, is_suspect=True))
     return tuple(reports.values())
 
@@ -69,16 +73,17 @@ def _has_failed(row: UnitReport, ledger: Ledger) -> bool:
 
 
 def _has_change(
-    prepared: PreparedEnvironment, ledger: Ledger, reports: Mapping[str, UnitReport], stopped: str, name: str
+    prepared: PreparedEnvironment, ledger: Ledger, reports: Mapping[str, UnitReport], held: str, name: str
 ) -> bool:
-    """Return whether the unit `name` has a change that the run deploys even if `stopped` is held."""
+    """Return whether the unit `name` has a change that the run deploys even if the unit `held` gets a hold."""
     row = reports[name]
     if _has_stopped_plan(row):
         return False
-    if row.verdict not in (Result.BLOCKED, Result.AWAITING_APPROVAL):
-        # An earlier run of the same rollback may have deployed the change.
-        return _finished_at(ledger, name) > _finished_at(ledger, stopped)
-    return _has_own_change(prepared, ledger, name)
+    is_waiting = row.verdict in (Result.BLOCKED, Result.AWAITING_APPROVAL)
+    if is_waiting:
+        return _has_own_change(prepared, ledger, name)
+    # An earlier run of the same rollback may have deployed the change.
+    return _finished_at(ledger, name) > _finished_at(ledger, held)
 
 
 def _finished_at(ledger: Ledger, unit: str) -> int:

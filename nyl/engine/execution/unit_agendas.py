@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
-from nyl.engine.execution.agenda import Agenda, Ended, RunOutcome, Started, Unblocked
+from nyl.engine.execution.agenda import Agenda, AnyOutcome, Ended, RunOutcome, Started, Unblocked
 from nyl.engine.execution.claims import ClaimGuard, Request
 from nyl.engine.execution.records import (
     RunFacts,
@@ -35,7 +35,7 @@ from nyl.engine.execution.records import (
 from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
 from nyl.engine.resolution.producers import ProducerReceipt
-from nyl.engine.resolution.resolver import Resolver
+from nyl.engine.resolution.resolver import Resolution, Resolver
 from nyl.engine.rules.attempts import start_record, with_own_version, without_start
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.holds import repair_of
@@ -145,22 +145,11 @@ class Executions(Struct, frozen=True):
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
         self._replaced_documents[name] = recorded
-        producers = map(resolution.producers.get, read_producers(unit.rendered, self.facts.environment))
-        self._producer_receipts[name] = [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
-        # The start record is the desired document, with what later runs need even if this one is killed:
-        # 1. The positions of GitHub secrets in its values.
-        document = desired_document(self.facts, unit, resolution, recorded)
-        document = with_secret_ranges(self.facts, document)
-        # 2. The last success and the attempts since, because the resources of each may exist.
-        document = start_record(document, recorded, observed)
-        # 3. For a unit with `forwardOnly: true`, the commit of its receipt, which a rollback must not go behind.
-        previous_commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
-        if previous_commit is not None:
-            document = replace(document, previous_commit=previous_commit)
-        # 4. The claims that it reserves.
+        self._producer_receipts[name] = self._receipts_of_read_states(unit, resolution)
+        document = self._start_record(unit, resolution, recorded, observed)
         document, probe_failure = self._reserve_claims(document, recorded, observed)
-        # 5. For a preview's script, a copy of this document, to tear it down even if it does not succeed.
         if self.is_preview and not self._is_refused(name):
+            # A script's record gets a copy of itself, so that the preview can tear it down even if it does not succeed.
             document = with_own_version(document, observed)
         decision = resolution.decision
         # `limit` is what the plan may change, as with --plan. `restores` asks the driver to revert manual changes too.
@@ -173,6 +162,27 @@ class Executions(Struct, frozen=True):
             return _retryable_if_unstarted(outcome)
 
         return Started(self.facts.environment, unit, document, decision, run, changed)
+
+    def _receipts_of_read_states(self, unit: CheckedUnit, resolution: Resolution) -> list[Receipt]:
+        """Return the receipts of the producers whose Terraform states a unit may read."""
+        addresses = read_producers(unit.rendered, self.facts.environment)
+        producers = [resolution.producers.get(address) for address in addresses]
+        return [each.receipt for each in producers if isinstance(each, ProducerReceipt)]
+
+    def _start_record(
+        self, unit: CheckedUnit, resolution: Resolution, recorded: DesiredUnit | None, observed: ObservedUnit | None
+    ) -> DesiredUnit:
+        """Return the unit's desired document, with the facts that later runs need even if this run is killed."""
+        document = desired_document(self.facts, unit, resolution, recorded)
+        # Add the positions of GitHub secrets in the spec, so that a job which lacks those secrets can mask them too.
+        document = with_secret_ranges(self.facts, document)
+        # Add the last success and the attempts since, because the resources of each may exist.
+        document = start_record(document, recorded, observed)
+        # For a unit with `forwardOnly: true`, add the commit of its receipt, which a rollback must not go behind.
+        previous_commit = forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver)
+        if previous_commit is not None:
+            document = replace(document, previous_commit=previous_commit)
+        return document
 
     def _reserve_claims(
         self, document: DesiredUnit, recorded: DesiredUnit | None, observed: ObservedUnit | None
@@ -201,29 +211,18 @@ class Executions(Struct, frozen=True):
         return request is not None and request.error is not None
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return an execution's result, with the resources that it claimed. Undo a start that had no effect.
-
-        `begin` requested the claims. They are `confirmed` once they have passed a second check at run time, after which
-        `wanted` has the resources that the driver reported.
-        """
+        """Return an execution's result with its claims. If it failed before any effect, also undo its start record."""
         name = ended.unit
-        result = self._result(ended)
+        result = self._receipt_or_condition(ended)
         request = self._claim_request(name)
         if request is not None:
-            # If the claims were refused, the condition names the unit that owns the resource.
-            result = replace(result, observed=request.with_owner(result.observed))
-        if isinstance(ended.outcome, Failed) and not ended.outcome.started:
+            result = replace(result, observed=_with_claims(result.observed, request, ended.outcome))
+        if _failed_before_effects(ended.outcome):
             observed = self.ledger.observed_of(name)
             self.ledger.desired[name] = without_start(ended.started.document, self._replaced_documents[name], observed)
-            return result
-        if request is None:
-            return result
-        # A unit that fails after its claims were confirmed may have created resources, so it keeps the claims.
-        if request.confirmed or isinstance(ended.outcome, Succeeded):
-            return replace(result, observed=replace(result.observed, claims=request.wanted))
         return result
 
-    def _result(self, ended: Ended) -> Checkpoint:
+    def _receipt_or_condition(self, ended: Ended) -> Checkpoint:
         """Return a new receipt, or a condition with the previous receipt, artifacts and attestations."""
         unit = ended.started.unit
         document = ended.started.document
@@ -231,13 +230,13 @@ class Executions(Struct, frozen=True):
         if isinstance(outcome, Succeeded):
             return self._success(ended, outcome)
         assert isinstance(outcome, Failed | Uncertain)
-        before = self.ledger.results.get(unit.name)
+        earlier = self.ledger.results.get(unit.name)
         recorded = self.ledger.observed_of(unit.name)
         condition = condition_checkpoint(self.facts, document, outcome, recorded, ended.ended_at)
-        if before is None:
+        if earlier is None:
             return condition
         # This checkpoint replaces an earlier one of the same run, whose artifacts are not in the state yet.
-        return replace(condition, artifacts=before.artifacts, attestations=before.attestations)
+        return replace(condition, artifacts=earlier.artifacts, attestations=earlier.attestations)
 
     def _success(self, ended: Ended, outcome: Succeeded) -> Checkpoint:
         started = ended.started
@@ -363,21 +362,39 @@ def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
         if not ended.started.decision.inspecting:
             continue
         was_applied = isinstance(ended.outcome, Succeeded)
-        if not was_applied or resolver.resolutions[name].status is not DecisionStatus.CURRENT:
+        made_unit_current = was_applied and resolver.resolutions[name].status is DecisionStatus.CURRENT
+        if not made_unit_current:
             del outcome.ended[name]
 
 
 def alternate_agendas(inspections: Inspections, executions: Agenda) -> Iterator[Agenda]:
     """Yield inspections and executions in turn, while executions unblock further inspections."""
-    seen: list[str] = []
+    previous: list[str] = []
     while True:
         yield inspections
         yield executions
-        left = inspections.resolver.inspectable(inspections.only)
+        to_inspect = inspections.resolver.inspectable(inspections.only)
         # The same units as in the last round could not start, and would keep this loop going forever.
-        if not left or left == seen:
+        if not to_inspect or to_inspect == previous:
             return
-        seen = left
+        previous = to_inspect
+
+
+def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) -> ObservedUnit:
+    """Record what became of the claims that a unit requested when it started."""
+    # If the claims were refused, the condition names the unit that owns the resource.
+    observed = request.with_owner(observed)
+    if _failed_before_effects(outcome):
+        return observed
+    # `confirmed` means that the driver has reported its resources at run time, and `wanted` then lists them. A unit
+    # that fails after that point may have created resources, so it keeps the claims.
+    if request.confirmed or isinstance(outcome, Succeeded):
+        return replace(observed, claims=request.wanted)
+    return observed
+
+
+def _failed_before_effects(outcome: AnyOutcome) -> bool:
+    return isinstance(outcome, Failed) and not outcome.started
 
 
 def _retryable_if_unstarted(outcome: Outcome) -> Outcome:
