@@ -7,9 +7,13 @@ Suppose that `db` leaves `dev`. Its teardown waits or stops while one of these *
   of a Terragrunt `dependency` does. `declared_readers` finds these.
 * A unit of another environment. `ForeignDependents` reads the other states and declarations.
 
-`db` may have been renamed or moved to another environment since a consumer was deployed. The `uid` of its incarnation
-stays the same, so a reference, which records the uid, still finds it. A `dependsOn` entry has only a name, which is
-looked up among the former names.
+The state has two *documents* for each unit: the desired one, `document`, and the `observed` one. A consumer's documents
+list its producers, but `db` may have been renamed or moved to another environment since. A reference, such as
+`fromUnit`, also records the `uid` of `db`, which survives both. A `dependsOn` entry has only the name, so nyl looks it
+up among the former names.
+
+A reader may refer to a directory or a resource that belongs to no declared unit, such as that of the removed `db`. nyl
+then adds it to the reader's spec, in the field `DEPENDENCY_DIRECTORIES` or `DEPENDENCY_RESOURCES`.
 
 This module only finds dependencies. `teardowns.py` acts on them; see docs/operations/teardown.md.
 """
@@ -81,8 +85,8 @@ class ForeignDependents:
     def __call__(self, unit: str) -> tuple[Dependent, ...]:
         """Return the unit's dependents in other environments.
 
-        An environment with unreadable state counts as a possible dependent; an uninitialized one does not. Neither does
-        a preview, because anyone's open pull request could otherwise stop a deployment.
+        An environment whose state is unreadable counts as a dependent. Uninitialized environments are ignored. So are
+        previews, because anyone's open pull request could otherwise stop a deployment.
         """
         found: list[Dependent] = []
         for name, state in self._project_states.non_previews.items():
@@ -96,11 +100,10 @@ class ForeignDependents:
         return with_readers(found, self._declared_readers(unit))
 
     def persistent_users(self, unit: str, kinds: RecordedKinds) -> Iterator[Dependent]:
-        """Yield the units of other environments that use a unit, and whose resources outlast their own removal.
+        """Yield a unit's *persistent* consumers in other environments: those with Retain, or tombstones with resources.
 
-        These have `deletionPolicy: Retain`, or are tombstones with resources. They may use the unit through others that
-        have neither Retain nor a teardown. If `prod/data` has Retain and depends on such a script, `prod/ready`, which
-        uses the unit, this yields `prod/data` but not `prod/ready`.
+        The use can be indirect. Suppose that `prod/data` has `deletionPolicy: Retain` and depends on `prod/ready`, a
+        script that waits for `unit`. If `prod/ready` has neither Retain nor a teardown, this yields `prod/data` for it.
         """
         for environment, lookup in self._name_lookups.items():
             if environment == self.environment:
@@ -151,9 +154,10 @@ class ForeignDependents:
         return tuple(dict.fromkeys(found))
 
     def identify(self, producer: Producer) -> Producer:
-        """Add the uid to a `dependsOn` entry whose unit has moved to another environment.
+        """Return a recorded producer with its uid, if it lacks one and has moved to another environment.
 
-        If the entry names `staging/db`, which has moved to `prod`, the state of `staging` has it as a former unit.
+        Suppose that a `dependsOn` entry names `staging/db`, which has since moved to `prod`. The state of `staging`
+        keeps the uid of `db` among its `former_units`, and that uid finds the unit in `prod`.
         """
         if producer.uid is not None:
             return producer
@@ -168,7 +172,7 @@ class ForeignDependents:
         return producer
 
     def _recorded_producers(self, producer: Producer, consumer_commits: Set[str]) -> Iterator[str]:
-        """Yield the addresses under which other environments record a producer that they may tear down."""
+        """Yield a producer's present `environment/unit` in other environments, unless it is gone or has Retain."""
         # The producer may have been renamed or moved since, so every environment is searched.
         for environment, lookup in self._name_lookups.items():
             if environment == self.environment:
@@ -178,6 +182,7 @@ class ForeignDependents:
                     yield f"{environment}/{unit}"
 
     def _consumers_in(self, state: StateSnapshot, unit: str) -> tuple[str, ...]:
+        """Return the units in another environment's `state` that may use `unit`."""
         lookup = self._name_lookups.get(self.environment)
         return _references_to(state, self.environment, unit, names=lookup, identify=self.identify)
 
@@ -186,6 +191,7 @@ class ForeignDependents:
         workspace = self.states.workspace
         lookup = self._name_lookups.get(self.environment)
         document = lookup.state.desired.get(unit) if lookup else None
+        # A pull request's plan uses `updated_merge` instead of HEAD if the base branch has moved.
         commit = workspace.updated_merge or workspace.head
         if document is None or commit is None:
             return
@@ -202,8 +208,8 @@ class ForeignDependents:
         directory = _resolved_directory(document, workspace, commit)
         for other in others:
             for reader in edges.readers(other, directory):
-                # `derived` has the units that nyl has matched to the reader's directories. A deployment records them
-                # like `dependsOn` entries, so `_consumers_in` finds such a reader in its state.
+                # `derived` lists the producers that nyl has found from the reader's directories. A deployment records
+                # those like `dependsOn` entries, so `_consumers_in` already finds the reader in its state.
                 is_matched_to_unit = UnitAddress(unit, self.environment) in reader.derived
                 if not is_matched_to_unit:
                     yield Dependent(reader.name, other.name, directory=directory)
@@ -220,9 +226,9 @@ class ForeignDependents:
 
     @cached_property
     def _name_lookups(self) -> Mapping[str, RecordedNames]:
-        """The names of each environment whose state is readable, and of its units.
+        """Environment -> its state with an index of present and former names. Unreadable states are omitted.
 
-        Its `used_as` maps a consumer's recorded producer to the names that the state has for that unit today.
+        `lookup.used_as(producer, commits)` returns today's names of a producer that a consumer recorded at `commits`.
         """
         states = self._project_states.non_previews
         readable = {name: state for name, state in states.items() if not isinstance(state, NylError)}
@@ -230,6 +236,7 @@ class ForeignDependents:
 
     @cached_property
     def _project_states(self) -> _ProjectStates:
+        """The states of all environments, or none if no other environment can use this one."""
         non_previews = [each for _, each in sorted(self.environments.items()) if not each.is_preview]
         has_templates = self.states.workspace.worktree.has_templates
         is_only_environment = len(non_previews) < 2 and not has_templates
@@ -238,7 +245,7 @@ class ForeignDependents:
         if not self.is_dry_run:
             # Another environment may have deployed a consumer since the last fetch.
             self.states.invalidate()
-        self.states.batch_all()
+        self.states.batch_all()  # one fetch per repository then covers all environments
 
         previews = self._read_previews(non_previews, has_templates=has_templates)
         snapshots: dict[str, StateSnapshot | NylError] = {}
@@ -264,15 +271,16 @@ class ForeignDependents:
 def recorded_needs(
     desired: Mapping[str, DesiredUnit], observed: Mapping[str, ObservedUnit], identify: Identify | None = None
 ) -> Needs:
-    """Return the recorded units that each unit may use, through references, `dependsOn`, directories or resources."""
+    """Map each unit of one environment to its producers there, as in `{"app": {"db"}, "db": set()}`."""
     name_by_uid = {document.unit.uid: name for name, document in desired.items() if document.unit.uid}
     known_names = {each for name, document in desired.items() for each in (name, *former_names(document))}
 
     def local_name(producer: Producer, environment: str) -> str | None:
+        """Return the producer's name in this environment, or None if the producer is in another one."""
         if producer.environment in (None, environment):
             return producer.unit
-        # The producer may have moved here since. `identify` reads the other states, so it is called only if a unit of
-        # this environment has or had that name.
+        # The producer was in another environment, but may have moved here. `identify` reads the other states, so it
+        # is called only if a unit of this environment has or had the producer's name.
         if identify is not None and producer.unit in known_names:
             producer = identify(producer)
         return name_by_uid.get(producer.uid or "")
@@ -328,13 +336,13 @@ def _directory_readers(workspace: Workspace, prepared: PreparedEnvironment, docu
 
 
 def with_readers(users: Iterable[Dependent], readers: Iterable[Dependent]) -> tuple[Dependent, ...]:
-    """Combine recorded dependents with declared ones, which replace them."""
+    """Merge the dependents from the state (`users`) and from the source (`readers`), preferring a reader's entry."""
     by_address = {str(each): each for each in (*users, *readers)}
     return tuple(by_address.values())
 
 
 def ledger_needs(ledger: Ledger, identify: Identify | None = None) -> Needs:
-    """Return `recorded_needs` for a run's latest documents."""
+    """Return `recorded_needs` for a run's *ledger*: the stored state with the run's changes on top."""
     recorded = ledger.recorded
     observed = {}
     for name in recorded:
@@ -345,7 +353,7 @@ def ledger_needs(ledger: Ledger, identify: Identify | None = None) -> Needs:
 
 
 def current_needs(ledger: Ledger, declared: Needs, leaving: Set[str], identify: Identify | None = None) -> Needs:
-    """Return `ledger_needs`, in which the `declared` producers of a remaining unit replace its recorded ones."""
+    """Return each unit's producers from `declared`, or from the ledger if it is `leaving` or not in `declared`."""
     needs = dict(ledger_needs(ledger, identify))
     # A leaving unit is not deployed again, so it keeps using the producers that it recorded.
     remaining = needs.keys() - leaving
@@ -378,11 +386,13 @@ def _references_to(
     names: RecordedNames | None = None,
     identify: Identify = lambda used: used,
 ) -> tuple[str, ...]:
-    """Return the units in `state`, that of another environment, which may use `unit` of `environment`.
+    """Return the units in another environment's `state` that may use `unit` of `environment`.
 
-    `names` describes the state of `environment`. Without it, only a reference to the unit's present name counts.
+    `names` has the state of `environment`, to find the unit's directory, resources and former names. Without it, only a
+    dependency on the unit's present name counts.
     """
-    # Code written for nyl 0.1.0 imports this function as `references_to`, and passes that state as `producer`.
+    # Code written for nyl 0.1.0 imports this function as `references_to`. It passes the state of `environment` as
+    # `producer` instead of `names`.
     if names is None and producer is not None:
         names = RecordedNames(producer)
     directory: str | None = None
@@ -432,7 +442,7 @@ def _resolved_directory(document: DesiredUnit, workspace: Workspace, commit: str
 
 
 def _listed_in(field: str, document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
-    """Return the directories or resources that a field lists in a unit's newest spec and in its last success."""
+    """Return the entries of a spec field, such as `DEPENDENCY_DIRECTORIES`, in a unit's `_deployed_versions`."""
     if not may_exist(document, observed):
         return set()
     return {each for version in _deployed_versions(document, observed) for each in version.spec.get(field, ())}

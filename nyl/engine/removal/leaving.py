@@ -11,7 +11,8 @@ this order:
 
 Plans and reports list the leaving units with `find_leaving`.
 
-A parameter `owned` is the ownership set, and `kinds` knows each recorded unit's driver and newest deletion policy.
+A unit's `document` is its desired state, whose field `deletion` says why the unit is leaving. `owned` is the ownership
+set, and `kinds` knows each recorded unit's driver and newest deletion policy.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -106,7 +107,10 @@ class TeardownRecord(Struct):
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
     heirs: set[str] = field(default_factory=set)
-    """Retained units whose only change is that they now depend on the producers of a released script that they used."""
+    """Units with Retain, or tombstones, whose only change is that they took over a released unit's producers.
+
+    If `data` uses `ready`, which uses `server`, releasing `ready` records `server` as a producer of `data`.
+    """
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
         """Return the effect that was decided for a leaving unit, or else that of its deletion policy."""
@@ -126,7 +130,7 @@ class TeardownRecord(Struct):
 def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds, *, deletes: bool) -> Settlement:
     """Mark the recorded units that have left the ownership set as deleting, and those that have returned as active.
 
-    Without `deletes`, only the returning units change.
+    `deletes` is false in a run with --unit, which only restores the units that have returned.
     """
     moves: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
@@ -169,11 +173,14 @@ def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> N
 
 
 def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedKinds) -> DesiredUnit:
-    """Give a leaving unit the newest deletion policy that this run has seen, in the ledger too, unless it is held."""
+    """Give a leaving unit the newest deletion policy that this run has seen, and store that in the ledger.
+
+    A held unit is returned unchanged.
+    """
     name = document.unit.name
     uid = document.unit.uid
-    # `undo_settlement` discards the ledger's document, and a newer Retain would be lost with it. `kinds` keeps the
-    # policy for the repeated settlement.
+    # The ledger's document may have a newer policy than the stored one, such as Retain. `undo_settlement` discards that
+    # document, so the policy is saved in `kinds` for the next call of `settle_units`.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -186,8 +193,8 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
 def _successor_address(ledger: Ledger, name: str) -> str | None:
     """Return the address of the unit whose resources a leaving unit's teardown would probably destroy.
 
-    This *successor* is typically the same unit under a new name. While it is recorded, --allow-teardown skips the
-    leaving unit. `twins.py` has put the candidates into `ledger.look_alikes`.
+    This *successor* is typically the same unit under a new name, which `twins.py` has found and stored in
+    `ledger.look_alikes`. --allow-teardown skips a leaving unit that has a successor.
     """
     look_alike = ledger.look_alikes.get(name)
     # A unit that is merely similar causes a warning, but must not stop the teardown.
@@ -209,13 +216,16 @@ def _units_with_changed_policy(ledger: Ledger) -> frozenset[str]:
 
 
 def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: RecordedKinds) -> DesiredUnit:
-    """Return a unit's document with the request of `nyl teardown`, unless the unit has a successor."""
+    """Return a unit's document with the request of `nyl teardown`, whose options are in `intent`.
+
+    A unit that has a successor is marked as deleting, but gets no request.
+    """
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
     # Without its pending deletion, the effect depends only on the policy and on the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
-    # In `nyl teardown`, every entry shares its resources with a unit that --all does not tear down.
+    # Here, `look_alikes` has only true successors: units that share the resources, and that --all does not tear down.
     successor = ledger.look_alikes.get(name)
     if successor is None:
         return with_teardown_request(document, intent, effect)
@@ -230,8 +240,9 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
 
 
 def is_outside(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
-    """Return whether an incarnation is being deleted, or would be if it were not held."""
+    """Return whether a unit is leaving: it is being deleted, or would be if it were not held."""
     unit = document.unit
+    # A unit without a uid has never run, or was torn down.
     if unit.uid is None or is_tombstone(document):
         return False
     if document.lifecycle is not LifecycleState.HELD:
@@ -258,10 +269,12 @@ def keeps_resources(document: DesiredUnit, stored: DesiredUnit | None, kinds: Re
 
 
 def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
-    """Return whether a tombstone has neither Retain nor a teardown. Such a tombstone protects no producer.
+    """Return whether a unit is a tombstone with neither Retain nor a teardown, and therefore protects no producer.
 
-    A unit with neither is normally released. It keeps its receipt if a hotfix lacks it without having removed it, or if
-    it has `forwardOnly`, which needs the receipt to prevent an older version from running.
+    Such a unit is normally released. It becomes a tombstone, and so keeps its receipt, in two cases:
+
+    * A hotfix branched off before the unit was added, and therefore lacks it without having removed it.
+    * It has `forwardOnly`, which needs the receipt to prevent an older version from running.
     """
     if not is_tombstone(document):
         return False
@@ -271,7 +284,7 @@ def keeps_only_receipt(document: DesiredUnit, kinds: RecordedKinds) -> bool:
 
 
 def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
-    """Return whether a new incarnation follows this one, as in a replacement or a kind change."""
+    """Return whether a unit is created again after its teardown, because it is still declared or changed its kind."""
     reason = document.deletion.reason if document.deletion else None
     if reason is DeletionReason.KIND_CHANGE:
         return True
@@ -285,13 +298,13 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents after importing dead runs, but before applying `settlement`."""
+    """Return the desired documents as they were before `settle_units`, including the changes of dead runs."""
     changed_by_dead_runs = ledger.takeover.touched
     torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
     found = dict(ledger.snapshot.desired)
     newly_leaving = settlement.having(LifecycleChange.LEFT)
-    # `touched` has the units that the import changed. The newly leaving ones count too, because one that a hotfix
-    # lacked is stored as a tombstone. `settlement.before` has it as an active unit, which `find_leaving` lists.
+    # The snapshot is also outdated for a newly leaving unit that an earlier hotfix lacked: it has a tombstone, which
+    # `find_leaving` would skip. `settlement.before` has the active unit.
     for name in changed_by_dead_runs.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
@@ -339,13 +352,13 @@ def leaving_warning(
 
 
 def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mapping[str, DesiredUnit]) -> str:
-    """Advise restoring the units, or finishing a requested teardown, which restoring its unit would not cancel."""
+    """Advise restoring the units. That would not cancel a requested teardown, so advise finishing those instead."""
     documents = [recorded[entry.unit] for entry in leaving if entry.unit in recorded]
     requested = [document.unit.name for document in documents if document.deletion and document.deletion.requested]
     units = "other units" if requested else "units"
     restore_advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
     option_advice = "pass --fail-on-leaving to plan to make removals fail a pipeline"
-    # People mostly see this warning because they have passed that option, so their text omits it.
+    # The wording for people omits --fail-on-leaving, because they mostly see this warning after passing that option.
     friendly = f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
     restore = Sentence(Phrase(f"{restore_advice}; {option_advice}", for_people=friendly))
     if not requested:
@@ -387,10 +400,11 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
 
 
 def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
-    """Return a teardown's result, with a failure of its plan in the category START instead of EXECUTION.
+    """Return the result to record for a teardown. If only its plan failed, change the category to START.
 
-    EXECUTION would mean that some resources are destroyed, and the plan of such a teardown is not checked against the
-    project's policies again. This also applies to a project without policies, which may add one before the next run.
+    A recorded failure of the category EXECUTION means that some resources are destroyed. The next attempt would then
+    skip the project's policies, which check plans. The category also changes in a project without policies, because a
+    policy may be added before that attempt.
     """
     outcome = ended.outcome
     if not isinstance(outcome, Failed):
@@ -430,8 +444,8 @@ def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
 def unstarted_checkpoint(document: DesiredUnit, recorded: ObservedUnit | None) -> Checkpoint:
     """Build the checkpoint of a teardown that failed before its destructive step.
 
-    It records no condition. That would make the unit run again if it is restored, and would hide the condition of its
-    last execution.
+    The failure is not recorded as a condition, which would make the unit run again if it is restored. It would also
+    replace the condition of the unit's last execution.
     """
     observed = without_teardown_condition(recorded or ObservedUnit(document.unit))
     return Checkpoint(observed, effects=False, work=Work.TEARDOWN)
@@ -461,10 +475,10 @@ def _confirmed_by(document: DesiredUnit) -> str:
 
 
 def _wait_record(facts: RunFacts, outcome: Waiting, previous: TeardownWait | None, now: Instant) -> TeardownWait:
-    """Return the record of a teardown that continues in a later run. `previous` is its previous record."""
+    """Return the record of a teardown that continues in a later run. `previous` is from an earlier run."""
     if previous is None:
         return TeardownWait(facts.run, now, outcome.reason, outcome.progress)
-    # A new record names this run, so every run would write a state commit although nothing has changed.
+    # A new record would name this run, and so cause a state commit although nothing has changed.
     if (previous.reason, previous.progress) == (outcome.reason, outcome.progress):
         return previous
     return TeardownWait(facts.run, previous.since, outcome.reason, outcome.progress)

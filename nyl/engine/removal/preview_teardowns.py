@@ -1,12 +1,14 @@
 """Tear down a preview's units, without deleting the resources of a *declared* environment, such as `dev`.
 
-Suppose that `db` is a Command (`SCRIPT_KIND`) in the preview `pr-7`. It succeeded once, and then a push to the branch
-failed halfway. No operator cleans up after a preview, so `db` has several *candidates* for a teardown: its recorded
-document, and the document of each failed attempt since.
+Suppose that `db` is a Command (`SCRIPT_KIND`) in the preview `pr-7`. It succeeded at commit A, and then failed halfway
+at commit B, which changed its `teardown`. Both may have created resources, and no operator cleans up after a preview.
+`db` therefore has two *candidates* for a teardown: its *recorded* document, from A, and the *failed attempt* B.
 
 The branch is unreviewed, so a candidate may name another environment's resources. Unless it has claims, nyl guesses
 from the text of its steps, with `rules.previews`. It runs `dropdb pr-7`, but skips `dropdb shop` if `dev` has the same
-teardown. A unit of any other kind has a single teardown, and needs no guess.
+teardown. If it skips every candidate, the unit is *shared*, and is released instead.
+
+A unit of any other kind has a single teardown, and needs no guess.
 """
 
 from collections.abc import Mapping, Sequence
@@ -65,11 +67,14 @@ class PreviewTeardowns(Struct, dict=True):
 
     executor: UnitExecutor
     corrected: Mapping[str, DesiredUnit] = {}
-    """The units as --source declares them, to replace a broken teardown. They may be wrong too, so are not stored."""
+    """Unit -> its declaration in the commit given with --source, which replaces all its candidates.
+
+    This repairs a broken teardown. The declaration may be wrong too, so it is not stored in the state.
+    """
     complete_removal: CommandLine | None = None
-    """The running command, if it must leave no resources behind. Without it, a `doubtful` unit is released."""
+    """The running command, such as `nyl preview down`, if it must leave no resources behind. A fix repeats it."""
     doubtful: dict[str, NylError] = {}
-    """The Commands that prevent the preview's removal, because nyl cannot determine whose resources they delete."""
+    """Command -> its error, if its resources look shared but may be the preview's own. Only with `complete_removal`."""
     _observed: dict[str, ObservedUnit | None] = {}
     _teardowns: dict[str, list[_LoadedCandidate]] = {}
     _leftovers: dict[str, list[str]] = {}
@@ -78,7 +83,7 @@ class PreviewTeardowns(Struct, dict=True):
     def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
         """Return whether a Command must be released, because all its candidates may delete others' resources.
 
-        If so, this also warns. If the resources may equally be the preview's own, it adds the unit to `doubtful`.
+        A release is reported with a warning. A `doubtful` unit is not released, and `read` returns its error.
         """
         name = document.unit.name
         self._observed[name] = observed
@@ -97,7 +102,7 @@ class PreviewTeardowns(Struct, dict=True):
         if error := self._doubt_error(document, recorded_reason):
             self.doubtful[name] = error
             return False
-        # A release would leave behind the resources of any attempt that are the preview's own.
+        # A failed attempt without a reason to skip it has the preview's own resources, so its teardown must run.
         if not all(attempt_reasons):
             return False
         self._warn(document, f"was removed without a teardown, because {recorded_reason}")
@@ -124,7 +129,7 @@ class PreviewTeardowns(Struct, dict=True):
         order: TeardownOrder,
         allowed: Permission,
     ) -> TeardownOutcome:
-        """Run a unit's teardowns. A failure does not stop the others, but an uncertain or unfinished one does."""
+        """Run a unit's candidates. Continue after a failure, but stop at an uncertain or unfinished teardown."""
         name = document.unit.name
         if document.unit.kind != SCRIPT_KIND:
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
@@ -146,7 +151,7 @@ class PreviewTeardowns(Struct, dict=True):
             problem = f"the teardown of commit {candidate.unit.document.source_commit[:12]} failed"
             if candidate.must_succeed:
                 message = f"{problem}, so its resources may remain: {outcome.message}"
-                # `started` keeps the unit's teardown in progress, even if this one failed before its first step.
+                # `started` keeps the unit's teardown in progress, even if this candidate failed before its first step.
                 failure = replace(outcome, message=message, started=True)
             else:
                 leftovers.append(f"{problem}: {outcome.message}")
@@ -200,7 +205,7 @@ class PreviewTeardowns(Struct, dict=True):
         return NylError(Code.TEARDOWN_INCOMPLETE, message, fix)
 
     def _note_replaced_attempts(self, unit: DeployedScript, corrected: DesiredUnit) -> None:
-        """Note the failed attempts whose teardown is neither the recorded one nor the corrected one."""
+        """Note as leftovers the failed attempts whose teardown differs from the recorded and the corrected one."""
         covered = (teardown_inputs(unit.document.spec), teardown_inputs(corrected.spec))
         self._leftovers[corrected.unit.name] = [
             f"--source replaced the teardown of the failed commit {attempt.source_commit[:12]}"
@@ -210,24 +215,24 @@ class PreviewTeardowns(Struct, dict=True):
 
     def _reason_to_skip(self, candidate: DesiredUnit, recorded: DesiredUnit) -> str | None:
         """Return why a candidate may delete another environment's resources. `recorded` is the unit's document."""
-        # Claims need no guess. `ClaimGuard` refuses those of a declared environment, even before it has recorded them.
+        # Claims need no guess. `ClaimGuard` refuses any that a declared environment has, even if not yet recorded.
         if "claims" in candidate.spec:
             return None
         steps = self._step_text(candidate, recorded.unit)
-        # Closing a pull request must not delete a resource of a declared environment. `may_have_owner` only checks
-        # whether their states are worth a fetch.
+        # Closing a pull request must not delete a resource of a declared environment. `_declared_commands` fetches the
+        # states of those environments, so `may_have_owner` first checks whether that is necessary.
         if may_have_owner(steps):
             owner = owner_of(steps, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
-        # A push often fails because it names a resource that already exists. A failed attempt that changed the teardown
-        # is therefore trusted only if the new one contains or reads the preview's name.
+        # An attempt often fails because it names a resource that already exists. If it has changed the teardown, the
+        # new teardown therefore runs only if it contains or reads the preview's name.
         if may_be_foreign(steps, recorded):
             return "it does not mention the preview's name"
         return None
 
     def _step_text(self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False) -> Teardown:
-        """Return a candidate with the lines of its files that may read a variable, for `rules.previews`."""
+        """Return the text for the guess: a candidate's spec, and the lines of its files that may read a variable."""
         script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
         files = self._named_files(candidate, follows_imports=follows_imports)
         return Teardown(script, files.command_lines, files.step_lines)
@@ -243,8 +248,8 @@ class PreviewTeardowns(Struct, dict=True):
     def _named_files(self, candidate: DesiredUnit, *, follows_imports: bool = False) -> NamedFiles:
         """Return the files that a candidate's `command` and `teardown` name.
 
-        The files that those import are left out by default. A variable in one of them may only tag a shared resource,
-        and so must not permit its deletion.
+        `follows_imports` adds the files that those import. It is off when deciding to run a teardown, because a
+        variable in an imported file may merely tag a shared resource.
         """
         # `NamedFiles` would count the files of `verify` together with those of `teardown`.
         spec = {field: value for field, value in candidate.resolved_spec.items() if field != "verify"}
@@ -261,7 +266,7 @@ class PreviewTeardowns(Struct, dict=True):
         return found
 
     def _require_declared_states(self, document: DesiredUnit) -> None:
-        """Raise if a declared environment's state is unreadable, unless claims or the preview's name show the owner."""
+        """Raise if a declared environment's state is unreadable, and the unit's resources may belong to it."""
         if "claims" in document.spec:
             return
         mentions_preview = not lacks_own_name(self._step_text(document, document.unit))
@@ -276,7 +281,7 @@ class PreviewTeardowns(Struct, dict=True):
     def _declared_states(self) -> Mapping[str, ReadState | NylError]:
         states = self.executor.invocation.states
         declared = states.workspace.worktree.declared.values()
-        # The preview's branch may have edited or deleted an Environment, whose state must still count.
+        # The preview's branch may have edited or deleted an Environment. `hidden_states` still finds its state.
         return hidden_states(states) | states.read_all(declared)
 
     @cached_property

@@ -8,8 +8,14 @@ Suppose that `db` is recorded, but missing from the source commit. That need not
 * The commit may be a hotfix that branched off before `db` was added. `db` is then *spared*: it becomes a tombstone with
   an unchanged policy, until a commit declares or removes it.
 
-A reconcile or a plan calls `check_removals`. `nyl teardown` deploys no commit, so the last section first selects the
-commits to read. Both record their findings in the *ledger*: the stored state with the run's changes on top.
+A reconcile or a plan calls `check_removals`, and `nyl teardown --all` calls `check_decommission`. Both work on the
+*ledger*: the stored state with the run's changes on top. A `document` is a unit's desired state in that ledger.
+
+Besides the source commit, three commits matter:
+
+    deployed commit   the source commit of the environment's last reconcile
+    recorded commit   `document.source_commit`, from which one unit was last changed
+    checkout          HEAD, which can be newer than the source commit, as in a rollback
 """
 
 import posixpath
@@ -63,9 +69,8 @@ def check_removals(
 ) -> tuple[Diagnostic, ...]:
     """Give each leaving unit in the ledger the deletion policy of its newest declaration.
 
-    With `forks`, which compares the source commit with the deployed ones, also spare units and return the warnings
-    about them. Set `ledger.rolled_back` to the leaving units that the checkout still declares, as in a rollback. Raises
-    the errors of `deletion_policies`.
+    `forks` compares the source commit with the deployed ones. If it is given, this also spares units, and returns the
+    warnings about them. Raises the errors of `deletion_policies`.
     """
     leaving = _leaving_units(prepared, ledger, forks)
     if not leaving:
@@ -80,12 +85,13 @@ def check_removals(
             last_declared_at = _commit_if_spared(prepared, ledger, forks, kinds, updated)
         if last_declared_at:
             updated = mark_retained(updated, last_declared_at)
-            # A unit without a teardown leaves the user nothing to decide, so it needs no warning. Nor does one whose
-            # name is declared with another kind, because that releases the tombstone immediately.
+            # Without a teardown, the user has nothing to decide. If the name is declared with another kind, the
+            # tombstone is released immediately. Neither case needs a warning.
             if kinds.tears_down(document) and name not in prepared.kinds:
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, last_declared_at))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
+    # The checkout still declares the units that leave only because of a rollback.
     ledger.rolled_back = _declared_in_checkout(workspace, prepared, leaving.values())
     return tuple(warnings)
 
@@ -97,7 +103,7 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         is_declared = prepared.kinds.get(name) == (document.unit.api_version, document.unit.kind)
         if is_declared or ledger.is_held(name):
             continue
-        # A requested or started teardown no longer follows the source. Nor does a tombstone, unless it is spared.
+        # The policy is final once a teardown is requested or has started, and for a tombstone that is not spared.
         if not follows_source(document):
             continue
         last_declared_at = spared_since(document)
@@ -113,7 +119,7 @@ def _newest_policies(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, documents: Collection[DesiredUnit]
 ) -> dict[str, DeletionPolicy]:
     """Return the policies of leaving units by name, from the source commit's history and from the checkout's."""
-    # A squash merge drops a Retain that only a branch's intermediate commits declare.
+    # A pull request is read as one commit. A squash merge would drop a Retain that only its intermediate commits have.
     commit = as_squashed(workspace, prepared.source)
     policies = deletion_policies(workspace, prepared.environment, commit, documents, _deployed_commit(ledger))
     retained = _retained_in_checkout(workspace, prepared.environment, _base_commit(prepared), documents)
@@ -144,7 +150,7 @@ def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: Desi
     name = document.unit.name
     observed = ledger.observed_of(name)
     stored = ledger.desired_of(name)
-    # It was spared before, and the source commit has removed it since.
+    # A tombstone gets here only if it was spared before, and the source commit has removed it since.
     if stored is not None and is_tombstone(stored):
         return False
     # A retained unit is kept anyway, and one that never started has nothing to lose.
@@ -158,7 +164,7 @@ def _can_be_spared(prepared: PreparedEnvironment, ledger: Ledger, document: Desi
 def _last_declaring_commit(ledger: Ledger, document: DesiredUnit) -> str:
     """Return the last deployed commit that is known to have declared a leaving unit."""
     last_run = ledger.snapshot.environment_record
-    # The unit's own commit is that of its last change, and may precede a removal that was reverted.
+    # Prefer the deployed commit. The recorded one is from the unit's last change, and may precede a reverted removal.
     if last_run is not None and document.deletion is None and document.unit.name in last_run.ownership:
         return last_run.source_commit
     return document.source_commit
@@ -199,7 +205,7 @@ def _declared_in_checkout(
 def _retained_in_checkout(
     workspace: Workspace, environment: Environment, source: str | None, documents: Iterable[DesiredUnit]
 ) -> Iterator[str]:
-    """Yield the units whose newest declaration up to HEAD has a Retain that `source` has not seen.
+    """Yield the units whose newest declaration up to HEAD has Retain, unless `source` has inherited that Retain.
 
     A Retain that is merged before a rollback must protect its unit, although the older commit cannot contain it.
     """
@@ -256,14 +262,19 @@ def deletion_policies(
 class RemovalEvidence:
     """Reads the deletion policies of one environment's recorded units from a commit and its history.
 
-    `deployed` is the environment's last reconciled commit. A search of the history yields a unit's `Lineage`:
+    A search of the history yields a unit's `Lineage`. Suppose that commit A declares `db`, and its child B deletes it:
 
-    * `newest` maps commits to the unit's last declarations. It has the commit itself if that declares the unit, and
-      otherwise one for each merged branch.
-    * `removals` pairs such a commit with its child that no longer declares the unit.
+    * `newest` is `{A: declaration}`. Each merged branch can add an entry. If `commit` itself declares the unit, it is
+      the only entry.
+    * `removals` is `[(A, B)]`.
 
-    A file is *encoded* if it is encrypted or stored through a Git filter, and a *link* is a symlink or a submodule.
-    Either can hide a unit's declaration from nyl, or that of a *group*: an EnvironmentGroup that selects or enables it.
+    A missing declaration is no evidence if nyl merely cannot read it, so most methods look for an `Unreadable` file:
+
+    * An *encoded* file is encrypted, or stored through a Git filter.
+    * A *link* is a symlink or a submodule.
+    * An invalid file may be skipped when nyl reads the project.
+
+    Such a file can also hide a *group*: an EnvironmentGroup that selects or enables the unit.
     """
 
     def __init__(self, workspace: Workspace, environment: Environment, commit: str, deployed: str | None) -> None:
@@ -273,7 +284,7 @@ class RemovalEvidence:
         self._kinds = RecordedKinds(workspace.recorded_driver)
         self._history = DeclarationHistory(workspace, environment)
         self._files_at = cache(partial(CommitFiles, workspace))
-        self._files = self._files_at(commit)
+        self._files = self._files_at(commit)  # a parameter `before` has the files of an earlier commit
         self._documents_behind = cache(lambda link: documents_behind(link, self._files.project, workspace.root))
 
     def policy(self, document: DesiredUnit) -> DeletionPolicy:
@@ -294,8 +305,8 @@ class RemovalEvidence:
         recorded_policy = policy_of(document.resolved_spec)
         newest_policies = {commit: declaration.policy for commit, declaration in lineage.newest.items()}
         has_inherited_retain = partial(self._history.inherited, unit)
-        # A Retain in any of these commits applies, unless a later one that contains it has changed it to Teardown. The
-        # result is otherwise None if a declaration has no readable policy.
+        # Retain wins, unless a commit that inherited it has changed it to Teardown. None means that the policy depends
+        # on a declaration that cannot be rendered.
         policy = decide_policy(newest_policies, [(document.source_commit, recorded_policy)], has_inherited_retain)
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
@@ -309,8 +320,11 @@ class RemovalEvidence:
     def _is_retained_under_former_name(self, document: DesiredUnit) -> bool:
         """Return whether a reverted rename has restored the unit's former name with Retain.
 
-        Suppose that `old` was renamed to `db` and deployed. The environment then skips two commits: one restores `old`
-        with Retain, and the next deletes it. Raises if such a declaration is unreadable.
+        Raises if such a declaration is unreadable. For example, this environment has skipped B:
+
+            A  renames `old` to `db`, and is deployed
+            B  reverts the rename, and gives `old` Retain
+            C  deletes `old`
         """
         unit = document.unit
         for former_name in former_names(document):
@@ -326,7 +340,7 @@ class RemovalEvidence:
         return False
 
     def _restored_declarations(self, document: DesiredUnit, name: str) -> Iterator[tuple[str, Declaration]]:
-        """Yield the newest declarations of a former name, `old` above, that follow the rename, each with its commit."""
+        """Yield the commits that restore a unit's former `name`, like B above, each with its declaration."""
         former = replace(document.unit, name=name)
         lineage = self._history.lineage(former, self._commit) or Lineage()
         for commit, declaration in lineage.newest.items():
@@ -335,7 +349,7 @@ class RemovalEvidence:
             has_other_name = declaration.name != name
             if has_other_name and self._history.selected(document.unit, commit) is not None:
                 continue
-            # A name that was already declared when `db` was deployed has not been restored by a revert.
+            # If A already declared the name next to `db`, no revert has restored it.
             if self._was_declared(document, name) or self._was_declared(document, declaration.name):
                 continue
             # A Retain from before the rename may have been removed on purpose since.
@@ -344,11 +358,12 @@ class RemovalEvidence:
                 yield commit, declaration
 
     def _was_declared(self, document: DesiredUnit, name: str) -> bool:
+        """Return whether the unit's recorded commit declares a unit with this name."""
         renamed = replace(document, unit=replace(document.unit, name=name))
         return self._recorded_declaration(renamed) is not None
 
     def _find_unreadable(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
-        """Yield the documents and files that may declare the unit, or a group that selects or enables it."""
+        """Yield the unreadable files that may explain why a unit seems to be deleted, deselected or disabled."""
         declaration = lineage.newest.get(self._commit)
         if declaration is None:  # the commit seems to have deleted the unit
             yield from self._unreadable_declarations(document, lineage)
@@ -365,7 +380,7 @@ class RemovalEvidence:
     def _unreadable_declarations(self, document: DesiredUnit, lineage: Lineage) -> Iterator[Unreadable]:
         """Yield the documents and files that may declare a unit which has no readable declaration in the commit."""
         unit = document.unit
-        # `foreign` includes the documents of other API groups, whose driver may be missing.
+        # `foreign=True` includes the documents of other API groups, whose driver may be missing.
         for skipped in self._files.project.unreadable(foreign=True):
             if self._may_declare(skipped, unit):
                 yield skipped
@@ -418,7 +433,8 @@ class RemovalEvidence:
                 if declares or declares is None:
                     yield link
             return
-        # A rollback precedes the declaration, which therefore cannot have moved into one of the commit's files.
+        # Treat the recorded commit as the last declaration, and this commit as its removal. In a rollback, however,
+        # this commit is the older one, so the declaration cannot have moved into its files.
         is_rollback = self._history.merge_base(recorded_commit, self._commit) == self._commit
         removals = () if is_rollback else ((recorded_commit, self._commit),)
         yield from self._last_files_and_destinations(unit, Lineage({recorded_commit: declaration}, removals))
@@ -446,7 +462,7 @@ class RemovalEvidence:
         """Yield the links that a declaration may have moved behind since `before`."""
         for link in self._files.links:
             declares = self._link_declares(link, unit)
-            if declares is None:
+            if declares is None:  # the link's content is unavailable
                 is_possible = self._may_replace_file(link, last.file, before)
             else:
                 is_possible = declares and self._may_have_changed(link, before)
@@ -471,13 +487,13 @@ class RemovalEvidence:
         return before.listing.find(path) != self._files.listing[path]
 
     def _skipped_groups(self) -> Iterator[Unreadable]:
-        """Yield the documents that resemble a group, but that discovery skipped."""
+        """Yield the documents that resemble a group, but that nyl could not read."""
         for skipped in self._files.project.unreadable():
             if _GROUP in skipped.kinds:
                 yield skipped
 
     def _unreadable_groups(self, document: DesiredUnit) -> Iterator[Unreadable]:
-        """Yield the unreadable files that may declare a group of the deployed commit, or of the unit's own commit."""
+        """Yield the unreadable files that may declare a group of the deployed commit or of the recorded commit."""
         for commit in dict.fromkeys((self._deployed, document.source_commit)):
             if commit is not None and self._history.has_commit(commit):
                 yield from self._groups_unreadable_since(self._files_at(commit))
@@ -498,7 +514,7 @@ class RemovalEvidence:
                     yield skipped
             yield from self._if_unreadable(group.location.file, before)
             yield from self._files.filtered_declarations(_GROUP, name)
-            # A unit's own commit can be much older, and every secret that was added since would count.
+            # The recorded commit can be much older, and every secret that was added since would count.
             if before.commit == self._deployed:
                 yield from self._files.encoded_since(before, _GROUP, name)
 
@@ -572,9 +588,12 @@ def check_decommission(
 ) -> None:
     """Find the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    This stores each unit's deletion policy in `kinds.policies`, and the scripts that share their resources with a
-    remaining unit in `ledger.look_alikes`. It reads the commit that a reconcile would use. Its branch's tip and the
-    last reconciled commit also count, so an outdated checkout or an unmerged branch cannot remove Retain.
+    The command deploys no commit, so this reads the one that a reconcile would use, or `override`, the value of
+    --source. The branch's tip and the deployed commit can count too, so that an outdated checkout or an unmerged branch
+    cannot remove Retain.
+
+    Each unit's deletion policy is stored in `kinds.policies`. `ledger.look_alikes` receives the scripts that share
+    their resources with a unit that remains.
     """
     documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
     if not documents:
@@ -594,27 +613,24 @@ def check_decommission(
             unit_policies.add(policy_of(document.resolved_spec))
         if unit.name in retained or DeletionPolicy.RETAIN in unit_policies:
             kinds.policies[unit.uid] = DeletionPolicy.RETAIN
-        elif unit_policies:
+        elif unit_policies:  # it is empty if no commit is available
             kinds.policies[unit.uid] = DeletionPolicy.TEARDOWN
     ledger.look_alikes = surviving_twins(workspace, ledger, kinds, commits)
 
 
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits whose Terragrunt exclusions stop `nyl teardown`.
-
-    That is the commit that a reconcile would use, or its branch's tip. If no reconcile may run from the checkout, the
-    last reconciled commit also counts. So does the checkout of a promoted environment, because an exclusion need not
-    have been promoted.
-    """
+    """Return the commits in which an exclusion in a unit's Terragrunt files stops `nyl teardown`."""
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)
     commits = _if_available(remote, source.commit)
+    # In a promoted environment, the checkout may have an exclusion that has not been promoted yet.
     if environment.source.promotion_path:
         head = workspace.head
         if head and head not in commits:
             commits.append(head)
     if commits and source.is_allowed:
         return _newer_branch_tips(remote, environment, ledger, commits[0]) or commits
+    # No reconcile can run from the source commit, so the deployed commit counts too.
     return commits + _if_available(remote, _deployed_commit(ledger))
 
 
@@ -651,7 +667,7 @@ def _commits_for_teardown_all(
         return commits
     if not remote.has_commit(deployed):
         return commits
-    # Only an allowed commit that contains the deployed one can have removed its Retain on purpose.
+    # The deployed commit may have a Retain. Only an allowed descendant of that commit can have removed it on purpose.
     if source.is_allowed and any(search_history(remote.refs, deployed, [tip]) for tip in commits):
         return commits
     return [*commits, deployed]

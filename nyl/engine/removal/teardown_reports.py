@@ -7,11 +7,17 @@ command reports that decision with its own type of verdict:
     nyl status                `Deletions.states`                      UnitState.PENDING_TEARDOWN
     nyl plan                  `planned_deletions`, `planned_rest`     Action.TEARDOWN
 
-A row's `Stop` says why its unit does not proceed. The stop's `lifted_by`, like a decision's `grant`, lists the options
-with which a reconcile would continue. An empty `GrantedOptions()` means that it needs none.
+A unit gets a row for one of these reasons:
+
+    `decided`   It is leaving, like `db`, and has a `TeardownDecision`.
+    `kept`      It stays recorded without a decision, as a tombstone does.
+    `let_go`    It left while it was not deployed, so its records are deleted without a decision.
 
 A unit is *dropped* when its records are deleted: after its teardown, when it is released, or if it never ran. It is
 *spared* when it becomes a tombstone because the source commit lacks it without having removed it, as a hotfix does.
+
+A row's `Stop` says why its unit does not proceed. `stop.lifted_by` and `decision.grant` are `GrantedOptions`: the
+options with which a reconcile would continue, such as --allow-teardown. `GrantedOptions()` means that it needs none.
 """
 
 import shlex
@@ -50,8 +56,8 @@ from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed
 
-# A run's result for a unit that it did not start. Any other status is a pending or unfinished teardown. A unit with
-# HAS_PRODUCERS keeps its resources in `nyl teardown --all`, and stays in the state to protect its producers.
+# A run's result for a unit whose teardown it did not start. Any other status means a pending or unfinished teardown.
+# HAS_PRODUCERS: `nyl teardown --all` keeps the unit's resources, and its record, which protects its producers.
 _RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
@@ -60,7 +66,7 @@ _RESULTS_BY_STATUS = {
     TeardownStatus.HAS_PRODUCERS: Result.RETAINED,
     TeardownStatus.RELEASE: Result.RELEASED,
 }
-# The same for `nyl status`, where a release has yet to happen.
+# The same for `nyl status`. That command releases nothing, so RELEASE is still pending.
 _STATES_BY_STATUS = {
     TeardownStatus.FAILED: UnitState.FAILED,
     TeardownStatus.UNCERTAIN: UnitState.UNCERTAIN,
@@ -106,7 +112,8 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @property
     def released(self) -> dict[str, object]:
-        """The released units and their remaining resources, including tombstones whose name another kind takes."""
+        """The released units and their remaining resources."""
+        # A tombstone is also released when its name is declared again with another kind.
         replaced_by_another_kind = {
             name: remaining_resources(self.settlement.before[name], self.before.get(name))
             for name in self.settlement.having(LifecycleChange.RELEASED)
@@ -115,7 +122,7 @@ class Deletions(Struct, frozen=True, dict=True):
 
     @cached_property
     def spared(self) -> dict[str, object]:
-        """The units that this run turns into tombstones because the commit merely lacks them, with their resources."""
+        """The units that this run newly spares, and their remaining resources."""
         stored = self.ledger.snapshot.desired
         spared: dict[str, object] = {}
         for name, document in self.ledger.desired.items():
@@ -168,7 +175,7 @@ class Deletions(Struct, frozen=True, dict=True):
         document = self.ledger.desired_of(name)
         if document is None or document.lifecycle is not LifecycleState.DELETING:
             return False
-        if not is_permitted(document):
+        if not is_permitted(document):  # neither requested nor started
             return False
         return self.settlement.owned.get(name) == (document.unit.api_version, document.unit.kind)
 
@@ -178,13 +185,13 @@ class Deletions(Struct, frozen=True, dict=True):
         for name in self.let_go():
             detail = "it was not deployed"
             reports[name] = UnitReport(name, self.kind_of(name), Result.REMOVED, detail=detail)
-        for name in self.settlement.having(LifecycleChange.RELEASED):
+        for name in self.settlement.having(LifecycleChange.RELEASED):  # tombstones that another kind replaces
             if name not in self.settlement.owned:
                 reports[name] = UnitReport(name, self.kind_of(name), Result.RELEASED)
         for name, document in self.kept():
             held = document.lifecycle is LifecycleState.HELD
             reports[name] = self.recorded_report(name, Result.HELD if held else Result.RETAINED)
-        for name in sorted(self.ledger.takeover.removed & self.ledger.dropped):
+        for name in sorted(self.ledger.takeover.removed & self.ledger.dropped):  # torn down by a dead run
             reports.setdefault(name, UnitReport(name, self.kind_of(name), Result.REMOVED))
         return reports
 
@@ -206,22 +213,23 @@ class Deletions(Struct, frozen=True, dict=True):
         return {name: self._imported(name) for name in names}
 
     def decided(self) -> Iterator[str]:
-        """Yield units with a teardown decision, except held ones that are reported with the ownership set."""
+        """Yield the units with a teardown decision. Held units of the ownership set get their rows elsewhere."""
         for name, decision in self.record.decisions.items():
             if decision.status is not TeardownStatus.HELD or name not in self.settlement.owned:
                 yield name
 
     def kept(self) -> Iterator[tuple[str, DesiredUnit]]:
-        """Yield the units that stay recorded without a decision: tombstones, and held ones without an incarnation."""
+        """Yield the units that stay recorded without a decision: tombstones, and held units that are not deployed."""
         for name, document in sorted(self.ledger.recorded.items()):
             if name in self.record.decisions or name in self.settlement.owned:
                 continue
+            # A unit without a uid has never run, or was torn down.
             is_only_a_hold = document.lifecycle is LifecycleState.HELD and document.unit.uid is None
             if is_only_a_hold or is_tombstone(document):
                 yield name, document
 
     def let_go(self) -> tuple[str, ...]:
-        """Return the units that were dropped without a decision, because they left without an incarnation."""
+        """Return the units that were dropped without a decision, because they left while they were not deployed."""
         return tuple(
             name for name in self.settlement.having(LifecycleChange.DROPPED) if name not in self.settlement.owned
         )
@@ -257,24 +265,25 @@ class Deletions(Struct, frozen=True, dict=True):
 
     def _finished(self, ended: Ended, decision: TeardownDecision) -> UnitReport:
         """Report a teardown that this run started."""
-        # An uncertain teardown gets this status only if it is not safe to repeat.
+        # The decision is UNCERTAIN only if the teardown is not safe to repeat. Otherwise the next run recovers it.
         needs_recovery = decision.status is TeardownStatus.UNCERTAIN
         report = finished_report(ended, ended.started.document.unit.kind, recovers=not needs_recovery)
         if isinstance(ended.outcome, Removed):
             report = replace(report, detail=ended.error or ended.outcome.incomplete)
-        # It destroyed nothing, so the next run may try again without `nyl recover`.
+        # The failed teardown destroyed nothing, so the next run may try again without `nyl recover`.
         if report.stop is not None and ended.unit in self.failed_before_start:
             report = replace(report, retryable=True, stop=replace(report.stop, lifted_by=GrantedOptions()))
         return report
 
     def _imported(self, name: str) -> UnitReport:
+        """Report a unit that a dead run changed. It has no desired document if that run removed it."""
         observed = self.observed_of(name)
         document = self.ledger.desired_of(name)
         fallback_verdict = _unfinished_result(document) if document else Result.REMOVED
         has_imported_result = name in self.ledger.takeover.imported
         report = imported_report(name, self.kind_of(name), observed, fallback_verdict, imported=has_imported_result)
         if document is None and report.verdict is not Result.IMPORTED:
-            report = replace(report, verdict=Result.REMOVED)  # the condition is from before the removal
+            report = replace(report, verdict=Result.REMOVED)  # instead of a failure from before the removal
         return replace(report, run=self.run_of(name))
 
     def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
@@ -314,7 +323,7 @@ class Deletions(Struct, frozen=True, dict=True):
         return replace(self.recorded_report(name, verdict, detail), receipt=_receipt_status(observed))
 
     def recorded_report(self, name: str, verdict: Result | Action | UnitState, detail: str = "") -> UnitReport:
-        """Report a unit with its recorded kind and its most recent run."""
+        """Build a row with the unit's kind, most recent run and stop, and with a Command's `teardown` step."""
         document = self.record.documents.get(name)
         kind = document.unit.kind if document else self.kind_of(name)
         report = UnitReport(name, kind, verdict, detail=detail, run=self.run_of(name), stop=self._stop(name, verdict))
@@ -353,11 +362,12 @@ class Deletions(Struct, frozen=True, dict=True):
         return self._decision(name).reason
 
     def _held_document(self, name: str) -> DesiredUnit | None:
-        """Return a held unit's document, with a pending deletion if its declaration was removed."""
+        """Return a held unit's document, from which `held_detail` explains what happens when the hold is lifted."""
         document = self.ledger.desired_of(name)
         kind = self.settlement.owned.get(name)
         if document is None or kind == (document.unit.api_version, document.unit.kind):
             return document
+        # The unit was removed or changed its kind, so its deletion is pending.
         return with_pending(document, HeldDeclaration(self.source_commit, kind, None))
 
     def _decision(self, name: str) -> TeardownDecision:
@@ -391,14 +401,15 @@ class Deletions(Struct, frozen=True, dict=True):
 def planned_deletions(deletions: Deletions, leaving: Mapping[str, Leaving]) -> dict[str, UnitReport]:
     """Return the actions of a reconcile with --allow-teardown, in teardown order."""
     rows = {name: _planned_deletion(deletions, name, leaving.get(name)) for name in deletions.decided()}
+    # A unit that only waits for consumers which the same run deletes is not stopped.
     for name in queued_deletions(deletions.record.decisions) & rows.keys():
-        if rows[name].cause is Cause.LEAVING_CONSUMER:  # the same run deletes the consumer first
+        if rows[name].cause is Cause.LEAVING_CONSUMER:
             rows[name] = replace(rows[name], stop=None)
     return rows
 
 
 def planned_rest(deletions: Deletions) -> dict[str, UnitReport]:
-    """Return the actions that `planned_deletions` omits: those of tombstones and units without an incarnation."""
+    """Return the actions that `planned_deletions` omits: those of the `let_go` and `kept` units."""
     reports = {}
     for name in deletions.let_go():
         detail = "it is not deployed, so only its state file is deleted"
@@ -454,8 +465,8 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     verdict = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
     detail = _planned_detail(deletions, name, verdict)
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
-    # A plan decides as if --allow-teardown were given, but reports the stop of a reconcile without it. Such a
-    # reconcile reports an unfinished teardown that the unit waits for before it reports the missing option.
+    # A plan decides as if --allow-teardown were given, but its stop must be that of a reconcile without the option.
+    # Such a reconcile reports the missing option, unless the unit waits for an unfinished teardown (TEARDOWN_WAIT).
     grant = decision.grant
     needs_allow_teardown = grant is not None and grant.teardown
     if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
@@ -479,6 +490,7 @@ def _planned_detail(deletions: Deletions, name: str, verdict: Action) -> str:
 
 def _required_options(decision: TeardownDecision, document: DesiredUnit, observed: ObservedUnit | None) -> str:
     """Describe the options that a teardown needs in order to start, as in "needs --allow-teardown", or return ''."""
+    # UNREADY needs --allow-incomplete, and HAS_DEPENDENTS may need --allow-dependents.
     if decision.status not in (*READY_OR_UNAPPROVED, TeardownStatus.UNREADY, TeardownStatus.HAS_DEPENDENTS):
         return ""
     # No option overrides a newer commit that may still need the unit.
@@ -500,7 +512,7 @@ def _overriding_options(decision: TeardownDecision, document: DesiredUnit) -> li
     options: list[str] = []
     if _has_only_local_dependents(decision):
         options.append("--allow-dependents")
-    # `readiness` lists the obstacles to a complete teardown. One that has started continues despite them.
+    # `readiness` lists the obstacles to a complete teardown. A teardown that has started continues despite them.
     if document.readiness and not is_in_progress(document):
         options.append("--allow-incomplete")
     return options

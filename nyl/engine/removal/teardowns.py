@@ -1,8 +1,11 @@
 """Tear down, retain or release the units that leave the ownership set, consumers first.
 
-For example, `app` uses `db`, and a commit removes both. `LifecycleWork.settle` marks them as deleting in the *ledger*,
-the stored state with the run's changes on top. `Teardowns` is then the scheduler's *agenda*, its source of work. With
---allow-teardown, `ready` offers `app`, and `advance` offers `db` once `app` is gone.
+For example, `app` uses `db`, and a commit removes both:
+
+* `LifecycleWork.settle` marks them as deleting in the *ledger*, the stored state with the run's changes on top.
+* `Teardowns` then offers them to the scheduler, as its *agenda*. With --allow-teardown, `ready` returns `app`.
+* The scheduler calls `begin`, runs the teardown, and passes the result to `checkpoint`.
+* `advance` returns `db`, which no longer waits for `app`.
 
 By then, `removal_checks.py` has confirmed that the source removed the units, and `engine/run/newer_tip.py` that no
 newer commit restores them. A run with --unit tears nothing down.
@@ -16,10 +19,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
        RETAIN, RELEASE    It needs no teardown, and becomes a tombstone or is released now.
        HAS_PRODUCERS      `nyl teardown --all` keeps its resources, and it stays recorded to protect its producers.
        HAS_DEPENDENTS     It is one of those producers.
-       FAILED, UNCERTAIN  Its last teardown failed, or its last teardown or execution is uncertain, and it is not safe
-                          to repeat. It needs `nyl recover`.
-       UNREQUESTED        Another unit appears to have its resources, or it is a script that never succeeded. It may
-                          delete another unit's resources, so it needs `nyl teardown --unit`.
+       FAILED, UNCERTAIN  It needs `nyl recover`, because its last attempt is not safe to repeat.
+       UNREQUESTED        It may delete another unit's resources, so it needs `nyl teardown --unit`.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
        UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.
@@ -27,21 +28,23 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
        WAITING            That consumer's teardown has started, and continues in a later run.
 
 2. `Teardowns._check_exclusions` makes it BROKEN if Terragrunt excludes the unit in the current commit.
-3. `Teardowns._check_start` makes it BROKEN if its recorded files are missing or its claims are refused. A
-   missing driver has the same effect.
+3. `Teardowns._check_start` makes it BROKEN if its driver or recorded files are missing, or its claims are refused.
 4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
 
-Such a use can be indirect. Suppose that `data` depends on `ready`, a script that waits for `server`. `data` has
-`deletionPolicy: Retain`, which makes it *persistent*, as is a tombstone with resources. `ready` has neither Retain nor
-a teardown, which makes it a *pass-through* unit. It protects no producer itself, but `data` protects `server` through
-it; see `rules/retention.py`.
+Such a use can be indirect. In this chain, tearing down `server` would destroy the data:
+
+    data      has `deletionPolicy: Retain`, which makes it *persistent*, like a tombstone with resources
+    ready     is a script on which `data` depends. With neither Retain nor a teardown, it is a *pass-through* unit.
+    server    is the unit that `ready` waits for
+
+A pass-through unit protects no producer itself, but `data` protects `server` through it; see `rules/retention.py`.
 
 With --fail-fast, a teardown that passes these checks also waits while another one needs an approval. A failed execution
 does not make it wait: a script is torn down with the spec of its last success.
 
 A started teardown can still stop. The executor checks its plan against the approval and the policies. The driver may
-return `Waiting`, as that of published Kubernetes manifests does until Argo CD has removed their workloads. A later run
-then continues the teardown.
+return `Waiting`, for example until Argo CD has removed a unit's workloads. The teardown is then *unfinished*, and a
+later run continues it.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
@@ -133,14 +136,18 @@ _ReviewDeletion = Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]
 _FindReaders = Callable[[DesiredUnit, ObservedUnit | None], Iterable[Dependent]]
 
 _Unfinished = dict[str, frozenset[str]]
-"""Unit -> the waiting teardowns that block its producers: its own, or else those of its consumers."""
+"""Unit -> the unfinished teardowns for which its producers must wait: its own, or else those of its consumers.
+
+Suppose that `app` uses `db`, which uses `net`. While the teardown of `app` is unfinished, `app` and `db` both map to
+`{"app"}`, so that `net` can report which teardown it waits for.
+"""
 
 
 class LifecycleWork(Struct):
     """The deletions of one run. Unlike the ledger and the agenda, it is kept when the run rereads the state.
 
-    `lifecycle_work` creates it. A command marks the leaving units with `settle` or `record_requests`, and configures it
-    as needed with the methods above those. It then runs the `agenda`, and reports the `deletions`.
+    `lifecycle_work` creates it, and a command configures it with methods such as `review_with`. The command marks the
+    leaving units with `settle` or `record_requests`, runs the `agenda`, and reports the `deletions`.
 
     A dry run, such as a plan, has no `read`, `run`, `claims` or `find_claims`.
     """
@@ -228,8 +235,8 @@ class LifecycleWork(Struct):
         kept = {*outcome.dispatched, *ledger.takeover.touched}
         undo_settlement(ledger, self.settlement, kept)
         record = self.record
-        # The newer state may have a hold on a unit that this run retained, released, dropped as `unused`, or gave new
-        # producers (`heirs`). Their changes are removed from the ledger, so that they are decided again.
+        # The newer state may have a hold on a unit that this run changed without a teardown, so those changes are
+        # undone and decided again. `unused` units were dropped because they never ran, and `heirs` got new producers.
         changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
         for name in changed_without_teardown - kept:
             ledger.dropped.discard(name)
@@ -282,7 +289,9 @@ class Teardowns:
         self.ledger = ledger
         self.only = only
         self.record = TeardownRecord() if record is None else record
+        # `decide` computes the next four from the ledger.
         self._graph = LeavingGraph({}, set())
+        """Each unit's `consumers`, and the units that are still `leaving`."""
         self._retention = Retention({}, work.kinds)
         self._producers_protected_by: Mapping[str, tuple[str, ...]] = {}
         """Unit that `nyl teardown --all` cannot release yet -> the producers that it protects: `data` -> `server`."""
@@ -321,7 +330,10 @@ class Teardowns:
         return [name for name in candidates if self._check_start(name)]
 
     def advance(self, name: str) -> Unblocked:
-        """Decide on a unit again and, once it has stopped leaving, on the producers that waited only for it."""
+        """Return the units that can continue now that a unit's teardown or deferred step has ended.
+
+        If the unit is gone or needs no teardown, those are the producers that waited only for it.
+        """
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
             is_done = self._decide_unit(name, unfinished={})
@@ -350,8 +362,8 @@ class Teardowns:
         loaded = replace(
             recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current_directories[name]
         )
-        # With --shown, a teardown that no shown plan contains calls its driver only to report its plan. It stays
-        # pending, or the next run would continue it without --allow-teardown.
+        # --shown limits a run to the plans that a person has seen. Any other teardown calls its driver only to report
+        # its plan. It must stay pending, or the next run would continue it without --allow-teardown.
         may_only_plan = decided.limit is not None and decided.limit.covers_nothing
         if not may_only_plan:
             document = mark_in_progress(document)
@@ -375,7 +387,7 @@ class Teardowns:
         return replace(checkpoint, artifacts=previous.artifacts, attestations=previous.attestations)
 
     def renew(self, names: Iterable[str]) -> None:
-        """Do nothing, because `ready` always decides again."""
+        """Do nothing. An agenda must provide this to renew its decisions, but `ready` always decides again."""
 
     def _record_end(self, ended: Ended) -> Checkpoint:
         """Record whether a teardown is now in progress, and return its result."""
@@ -397,8 +409,8 @@ class Teardowns:
             self._decide_unit(producer, unfinished={})
             self._offer(producer, unblocked)
         else:
-            # The next push may bring a hold, so the unit is retained or released only after it. The scheduler then
-            # calls this function, which has nothing to prepare, and passes the unit to `advance`.
+            # The run may learn of a hold with its next push, so the unit is retained or released only after that.
+            # The scheduler runs a deferred step after its push, and then calls `advance`, which does the work.
             unblocked.deferred[producer] = lambda: None
 
     def _offer(self, name: str, unblocked: Unblocked) -> None:
@@ -447,11 +459,11 @@ class Teardowns:
     def _decide_unit(self, name: str, unfinished: _Unfinished) -> bool:
         """Decide on a leaving unit, and retain or release it if that is the decision.
 
-        Return whether it stops leaving, so that its producers no longer wait for its deletion.
+        Return whether the unit is *done*: it needs no teardown, so its producers no longer wait for its deletion.
         """
         document = self.ledger.desired_of(name)
         assert document is not None
-        consumers = self._graph.wait(name)
+        consumers = self._graph.wait(name)  # records and returns the leaving units that must go first
         if not self._is_selected(name):
             # This run leaves the unit alone, but its producers must still wait for it.
             self._note_unfinished(name, consumers, unfinished)
@@ -472,6 +484,7 @@ class Teardowns:
     def _run_checks(
         self, name: str, document: DesiredUnit, consumers: frozenset[str], unfinished: _Unfinished
     ) -> TeardownDecision:
+        """Return the result of checks 1 and 2."""
         # `decide_teardown` knows nothing of missing files or refused claims, and would call the unit ready again.
         if name in self.record.errors:
             return _broken(self.record.errors[name])
@@ -566,10 +579,15 @@ class Teardowns:
     def _find_protected_producers(
         self, needs: Needs, order: Sequence[str], leaving: Set[str]
     ) -> dict[str, tuple[str, ...]]:
-        """Return the units that stay recorded to protect their producers, each with those producers.
+        """Map each leaving unit that must stay recorded to the producers that it protects.
 
-        In the module's example, `nyl teardown --all` keeps the resources of `data`. A released unit leaves no record of
-        its producers, so a repeated command would destroy `server`. `data` and `ready` therefore both stay recorded.
+        In the module's example, `nyl teardown --all` keeps the resources of `data`, and would normally release it. That
+        would delete the record of its producers, so a repeated command would destroy `server`. A unit can protect its
+        producers for three reasons:
+
+            kept              The command keeps its resources, as for `data`.
+            used_by_kept      It is a pass-through unit that such a unit uses, like `ready`.
+            used_by_foreign   It is a pass-through unit that a persistent unit of another environment uses.
         """
         recorded = self.ledger.recorded
         stored = self.ledger.snapshot.desired
@@ -580,7 +598,7 @@ class Teardowns:
         used_by_kept: set[str] = set()
         for name in kept - torn_down:
             used_by_kept |= pass_through & self._retention.reachable_via_pass_through(name, needs)
-        # Once such a unit is released, nothing would stop another environment from tearing down its producers.
+        # Their producers may be in another environment, which could tear those down once these units are released.
         foreign_producers = self._foreign_producers(kept | used_by_kept)
         used_by_foreign = self._pass_through_with_foreign_users(needs, pass_through, torn_down)
 
@@ -599,7 +617,8 @@ class Teardowns:
     def _pass_through_with_foreign_users(self, needs: Needs, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
         """Return the pass-through units that link a persistent unit of another environment to a unit in `torn_down`.
 
-        They must stay recorded. `_pass_on_producers` cannot update that consumer, because this run lacks its lease.
+        A released pass-through unit normally hands its producers to its consumers, in `_pass_on_producers`. This run
+        lacks the other environment's lease, and cannot update a consumer there, so these units must stay recorded.
         """
         found: set[str] = set()
         for name in pass_through:
@@ -615,6 +634,7 @@ class Teardowns:
         return list(self.work.others.persistent_users(unit, self.work.kinds))
 
     def _find_protectors(self, needs: Needs) -> dict[str, tuple[str, ...]]:
+        """Map each protected producer to the units that protect it, without pass-through units: `server` -> `data`."""
         if self.work.permissions.allow_dependents:
             return {}
         protected = self._producers_protected_by
@@ -624,7 +644,7 @@ class Teardowns:
     def _record_decision(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> None:
         previous = self.record.decisions.get(name)
         was_in_use = previous is not None and previous.status is TeardownStatus.HAS_DEPENDENTS
-        # `decide_teardown` does not know the remaining dependents, so its answer must not replace their refusal.
+        # Check 1 knows nothing of the remaining dependents, so passing it again must not undo the result of check 4.
         stays_in_use = was_in_use and decision.status in READY_OR_UNAPPROVED
         if not stays_in_use:
             self.record.decisions[name] = decision
@@ -652,7 +672,10 @@ class Teardowns:
         self.ledger.remove(name)
 
     def _pass_on_producers(self, unit: str, document: DesiredUnit) -> None:
-        """Record a released pass-through unit's producers in its persistent consumers, so later runs keep them."""
+        """Record a released pass-through unit's producers in its persistent consumers.
+
+        In the module's example, `data` then records `server`, and still protects it after `ready` is gone.
+        """
         ledger = self.ledger
         producers = producers_of(document, ledger.observed_of(unit))
         for name in filter(self._retention.is_persistent, self._graph.consumers[unit] - ledger.dropped):
@@ -692,7 +715,7 @@ class Teardowns:
             claims.establish(documents, self.ledger, commit, self.work.find_claims)
 
     def _check_start(self, name: str) -> bool:
-        """Check a ready teardown's files, claims and dependents, and record what prevents it."""
+        """Run checks 3 and 4, and return whether a READY teardown may start. Otherwise record the reason."""
         error = self._start_error(name)
         if error is not None:
             self.record.errors[name] = with_source_fix(self.record.documents[name].unit, error)
@@ -761,7 +784,7 @@ class Teardowns:
             if consumer_name in self._producers_protected_by and self._retention.is_pass_through(consumer_name):
                 continue
             is_retained = is_tombstone(consumer) or consumer.unit.name in self._producers_protected_by
-            # A declared consumer waits for the unit's new incarnation, so waiting for it would deadlock.
+            # If the unit will be created again, a declared consumer waits for that. Waiting for it would deadlock.
             if is_recreated and not is_retained:
                 continue
             found.append(Dependent(consumer.unit.name))
@@ -770,7 +793,7 @@ class Teardowns:
     def _remaining_readers(self, document: DesiredUnit) -> list[Dependent]:
         """Return the units that stay and whose files name a unit's directory or read its resources.
 
-        Deleting a producer's unit file also deletes the edges that were derived from it, so the graph lacks these.
+        nyl derives such a dependency only while the producer is declared, so `_graph` lacks it after the removal.
         """
         gone = self._graph.leaving | self.ledger.dropped
         readers = self.work.declared_readers(document, self.ledger.observed_of(document.unit.name))
@@ -860,7 +883,7 @@ def _broken(error: NylError) -> TeardownDecision:
 
 
 def _unfinished_among(consumers: frozenset[str], unfinished: _Unfinished) -> frozenset[str]:
-    """Return the waiting teardowns that block a unit with these consumers."""
+    """Return the unfinished teardowns for which a unit with these consumers must wait."""
     found = set[str]()
     for consumer in consumers:
         found.update(unfinished.get(consumer, ()))

@@ -3,14 +3,15 @@
 Suppose that a commit renames `db` to `database` without `movedFrom`. nyl sees a leaving unit and a new one, and tearing
 down `db` would destroy the resources of `database`. `record_twins` searches for such a unit in two ways:
 
-* `_LookAlikeSearch` finds a *look-alike*: a new unit of the same kind whose spec is equal or, except for a script,
-  differs in one field. A *script* is a unit of kind Command.
-* `TwinSearch` finds a script's *twin*, which has one of its claims or, without claims, the same `teardown`, `values`
-  and `env`. `rules.twins` compares them, and this module reads the candidates.
+* `_LookAlikeSearch` finds a *look-alike*: a new unit of the same kind whose spec is equal or nearly equal.
+* `TwinSearch` handles *scripts*, the units of kind Command. A script's *twin* has one of its claims or, without claims,
+  the same `teardown`, `values` and `env`. `rules.twins` compares them, and this module reads the candidates.
 
-Both return a `LookAlike`, which the run keeps in `ledger.look_alikes` and reports with `moved_warning`. With
-`shares_resources`, which every twin and most equal specs have, it also stops the teardown, and is recorded as the
-leaving unit's *successor*. `nyl teardown --all` searches with `surviving_twins` instead.
+Both searches return a `LookAlike`. The run keeps it in its *ledger*, the stored state with the run's changes on top,
+and reports it with `moved_warning`. Every twin and most equal specs also set `shares_resources`. That stops the
+teardown, and `database` is then recorded as the *successor* of `db`, so that later runs stop too.
+
+`nyl teardown --all`, the *decommission* of an environment, calls `surviving_twins` instead of `record_twins`.
 
 `engine/execution/claims.py` also stops the teardown if both units use the same Terraform state.
 """
@@ -63,7 +64,7 @@ class TwinSearch:
         self._has_commit = cache(SourceRemote(workspace).has_commit)
 
     def scripts(self, names: Iterable[str]) -> Iterator[DesiredUnit]:
-        """Yield the scripts among these units that a twin can stop, each with the spec of its teardown."""
+        """Yield the scripts among `names` whose teardown a twin could stop, as the documents to tear them down with."""
         for name in sorted(names):
             observed = self._ledger.observed_of(name)
             document = for_teardown(self._recorded[name], observed)
@@ -77,7 +78,7 @@ class TwinSearch:
                 yield document
 
     def twins(self, document: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a script's twins: the one that an earlier run found, then deployed ones, then declared ones."""
+        """Yield a leaving script's twins: the one that an earlier run found, then deployed ones, then declared ones."""
         for twin in chain(self._recorded_twins(document), self._twins_by_outputs(document)):
             if not _is_separate(document, twin.unit):
                 yield twin
@@ -88,6 +89,7 @@ class TwinSearch:
     def survives_decommission(self, twin: LookAlike) -> bool:
         """Return whether `nyl teardown --all` leaves a twin's resources in place."""
         name = twin.unit.name
+        # `environment` is set only for a twin in another environment.
         if twin.environment is not None or self._ledger.is_held(name):
             return True
         if name in self._recorded:
@@ -96,7 +98,7 @@ class TwinSearch:
 
     def _recorded_twins(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the twin that an earlier run recorded, under its current name. It no longer looks new to this run."""
-        address = leaving.twin
+        address = leaving.twin  # `database`, or `prod/database` in another environment
         if not address and leaving.deletion is not None:
             address = leaving.deletion.successor
         if address is None:
@@ -110,19 +112,20 @@ class TwinSearch:
             yield from self._as_twin_if_it_stays(self._recorded[name], leaving)
 
     def _twins_by_outputs(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield the scripts that stay, have the same teardown inputs, and returned the same outputs."""
+        """Yield the deployed scripts that stay, and have the same `teardown`, `values`, `env` and outputs."""
         name = leaving.unit.name
         result = result_of(leaving, self._ledger.observed_of(name))
         # Without outputs, nothing shows that two scripts which ran side by side manage the same resources.
         if not result:
             return
         for other in self._scripts_by_result.get(result, ()):
+            # Scripts that read `$NYL_UNIT` in both of their steps manage separate resources.
             if other != name and not reads_own_name(leaving, UnitAddress(other, self._environment)):
                 yield from self._as_twin_if_it_stays(self._recorded[other], leaving)
 
     @cached_property
     def _scripts_by_result(self) -> Mapping[str | None, list[str]]:
-        """The names of the recorded scripts, by their `result_of`."""
+        """The names of the recorded scripts, by a digest of their teardown inputs and outputs (`result_of`)."""
         found: dict[str | None, list[str]] = {}
         for name, document in self._recorded.items():
             if document.unit.kind != SCRIPT_KIND:
@@ -148,10 +151,10 @@ class TwinSearch:
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
     def _as_twin_if_it_stays(self, candidate: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
-        """Yield a recorded unit if it is declared, held or retained, or if it is a protected producer."""
+        """Yield a recorded script as a twin if its resources must outlast the teardown of `leaving`."""
         name = candidate.unit.name
         driver = self._workspace.recorded_driver(candidate.unit)
-        # If a retained unit uses only one of two copies, tearing down the other would delete the resource it needs.
+        # If a retained unit uses `candidate` but not `leaving`, tearing down `leaving` would still delete its resource.
         is_only_needed_copy = name in self._protected_producers and leaving.unit.name not in self._protected_producers
         declared = self._scripts_of(self._environment).get(name)
         if declared is not None:
@@ -187,17 +190,17 @@ class TwinSearch:
         """Return whether a unit is new since the last run, or has changed its teardown to that of `leaving`."""
         if self._is_new(unit, environment, leaving):
             return True
-        # Services often have one teardown text, such as `./down.sh`, and differ only in their directories.
+        # Unrelated scripts often have the same teardown, such as `./down.sh`, in different directories.
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
         address = UnitAddress(unit.name, environment)
-        # `has_same_teardown` needs these names, because a producer that is not among them may have been renamed too.
+        # `has_same_teardown` assumes that a producer which is no longer `declared` may have been renamed too.
         declared = self._declared_units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
         return any(not has_same_teardown(leaving, address, spec, declared) for spec in earlier)
 
     def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
-        """Yield the spec that a unit would be torn down with, or else its declarations at the last recorded commits."""
+        """Yield a unit's specs from before this commit: from this environment's state, or else from Git."""
         if environment == self._environment:
             recorded = self._recorded.get(unit.name)
             if recorded is not None and recorded.unit.uid is not None:
@@ -221,8 +224,9 @@ class TwinSearch:
         if names.isdisjoint(last_run.ownership):
             return True
         commits = [commit for commit in commits if commit != last_run.source_commit]
-        # A unit that left while it was held, or in a run with --unit, has no deletion, and earlier versions of nyl
-        # recorded no twin for it. Its twin may be in the record by now, but not in the unit's own commit.
+        # If `leaving` was removed during a hold or a run with --unit, it is not marked as deleting, and earlier
+        # versions of nyl recorded no twin for it. The last run may already have had the twin, so also check the commit
+        # that `leaving` was deployed from.
         left_without_deletion = leaving.deletion is None and leaving.unit.name not in last_run.ownership
         if left_without_deletion:
             commits.append(leaving.source_commit)
@@ -311,7 +315,8 @@ class _LookAlikeSearch:
     def _candidates(self, name: str, leaving: DesiredUnit) -> list[RenderedUnit]:
         """Return the new units of the same kind, unless their claims show that they are separate."""
         names: Set[str] = self._new
-        # After a --unit run or a hold, the successor may have run before the deletion was recorded.
+        # A hold or a run with --unit delays marking a removed unit as deleting. Its successor may have run in the
+        # meantime, and is then no longer new.
         left_without_deletion = leaving.deletion is None and name not in self._owned_at_last_run
         if left_without_deletion:
             names = self._units.keys()
@@ -324,10 +329,11 @@ class _LookAlikeSearch:
         return candidates
 
     def _possibly_renamed(self, leaving: DesiredUnit, candidates: Iterable[RenderedUnit]) -> RenderedUnit | None:
-        """Return a candidate whose `movedFrom` matches no record, if the Git history is unavailable.
+        """Return a candidate that may be the leaving unit after several renames, if the Git history is unavailable.
 
-        After two renames that the environment skipped, `movedFrom` names only the intermediate unit. With the history,
-        `rules.ledger.find_renames` has followed that chain. Without it, the chain may start at the leaving unit.
+        Suppose that `db` became `store` and then `database`, and the environment deployed neither commit. `database`
+        has `movedFrom: store`, which matches no record. Only the history can show whether `store` was `db`. If it is
+        available, `rules.ledger.find_renames` has already followed the renames.
         """
         unmatched = [unit for unit in candidates if unit.former_names and unit.name not in self._state.desired]
         if not unmatched:
@@ -361,7 +367,8 @@ def record_twins(
 ) -> None:
     """Find the look-alikes and twins of the leaving units, and store them in `ledger.look_alikes`.
 
-    A twin is also recorded in the leaving unit's document, even if that is held, because it is not new in later runs.
+    Later runs cannot detect a twin that is no longer new, so its address is also stored in the leaving unit's document,
+    even during a hold.
     """
     recorded = ledger.recorded
     owned = prepared.kinds
@@ -400,7 +407,7 @@ def is_guess(leaving: DesiredUnit, twin: LookAlike) -> bool:
 
 
 def with_claims_hint(fix: str, leaving: DesiredUnit, twin: LookAlike | None) -> str:
-    """Add to a fix how to avoid the guess about two scripts."""
+    """Extend a fix with the advice to declare claims, if nyl had to guess that two scripts share resources."""
     if leaving.unit.kind != SCRIPT_KIND:
         return fix
     if twin is not None and not is_guess(leaving, twin):
@@ -477,12 +484,12 @@ def _recorded_successor(leaving: DesiredUnit, units: Mapping[str, CheckedUnit]) 
     """Return the successor that an earlier run found, or else a former name that is declared again."""
     if leaving.deletion and leaving.deletion.successor:
         return leaving.deletion.successor
-    # Earlier versions created a second unit when a rename was reverted.
+    # Earlier versions of nyl treated a reverted rename as a new unit with the former name.
     return next((old for old in moved_from(leaving.spec) if old in units), None)
 
 
 def _is_separate(leaving: DesiredUnit, other: RenderedUnit) -> bool:
-    """Compare the claims of two scripts. Another kind may give that field a different meaning."""
+    """Return whether two scripts both have claims, and none in common. In other kinds, `claims` may mean anything."""
     return leaving.unit.kind == other.kind == SCRIPT_KIND and are_separate(leaving.spec, other.spec)
 
 
@@ -491,7 +498,7 @@ def _directory(spec: Data) -> str:
 
 
 def _comparable(spec: Data, driver: Driver, new_or_leaving: Set[str]) -> Data:
-    """Return the part of a spec that is included in the execution key, without the names of changed producers."""
+    """Return the part of a spec that is included in the execution key, without the names of new or leaving units."""
     return keyed_spec(driver, _without_producers(spec, new_or_leaving), ())
 
 
