@@ -9,9 +9,11 @@ Suppose that `app` depends on `db`. The scheduler calls the agenda in this order
 1. `ready` lists the units that may start: `db`.
 2. `begin` returns the start record of `db` and its work, which runs after the record is pushed.
 3. `checkpoint` turns the outcome into a result to push.
-4. `advance` decides on `app`, which continues at step 2 if it is ready. If that decision is slow, as when it needs the
-   output of a `fingerprint` program, `advance` defers it: the scheduler runs the slow part, then advances `app`.
+4. `advance` decides on `app`, which continues at step 2 if it is ready.
 5. `renew` updates the remaining decisions once no unit is running. The scheduler then returns to step 1.
+
+The decision on `app` may need a slow *evaluation*, such as running its `fingerprint` program. In step 4, `advance` then
+returns the evaluation instead. The scheduler runs it on a worker thread, and calls `advance` again, for `app` itself.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -56,7 +58,7 @@ class Started(Struct, frozen=True):
     decision: Decision
     run: Callable[[], AnyOutcome]
     changed: Explanation | None = None
-    """How its inputs differ from those of its receipt."""
+    """How the unit's inputs differ from those of its receipt."""
 
 
 class Unblocked(Struct):
@@ -64,7 +66,7 @@ class Unblocked(Struct):
 
     ready: list[str] = []
     deferred: dict[str, Callable[[], None]] = {}
-    """Unit -> an *evaluation*, which the scheduler runs on a worker thread after its next push, before `advance`."""
+    """The evaluation of each unit that needs one before the agenda can decide on it."""
     stops: bool = False
     """Whether no more units may start, because one awaits approval under --fail-fast."""
 
@@ -90,9 +92,10 @@ class Ended(Struct, frozen=True):
 
     @property
     def is_misunderstood(self) -> bool:
-        """Whether nyl stopped the unit because the runner sets an important variable that the unit does not receive.
+        """Whether nyl did not start the unit, because the unit would not have done what the operator meant.
 
-        For example, a teardown without the `-target` in `TF_CLI_ARGS` would destroy more than the operator meant.
+        For example, the runner sets a `-target` in `TF_CLI_ARGS`, but the unit does not receive that variable. Its
+        teardown would then destroy more than the target.
         """
         return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.VARIABLES
 
@@ -121,7 +124,7 @@ class Ended(Struct, frozen=True):
         match self.outcome:
             case Succeeded() | Removed():
                 return ""
-            # `LimitExceeded` is a subclass of `AwaitingApproval`, for a plan that nyl stopped with a reason.
+            # `LimitExceeded` is the `AwaitingApproval` of a plan that nyl checked and stopped. It has its own reason.
             case Waiting() | Uncertain() | LimitExceeded():
                 return self.outcome.reason
             case Unknown():
@@ -167,9 +170,10 @@ class Agenda(Protocol):
         """Return the units that may start now, in order, excluding `ended`. Called while none is running."""
 
     def advance(self, name: str) -> Unblocked:
-        """Update the decisions of a unit and of those that waited only for it, and return the units that can continue.
+        """Decide again on the unit `name` and on the units that waited only for it. Return those that can continue.
 
-        The unit has just finished, been held or been evaluated. Results may be unpushed, so slow work must be deferred.
+        The unit has just finished, received a hold, or been evaluated. The scheduler pushes results only after
+        this call, so return slow work in `Unblocked.deferred` instead of doing it here.
         """
 
     def converges(self, name: str) -> bool:

@@ -1,29 +1,30 @@
 """Check a unit's claims against those of all environments, before it executes or is torn down.
 
 Suppose that `db` is renamed to `database` without `movedFrom`. Both units then claim the same Terraform state, so
-`database` must not apply it, and the teardown of `db` must not destroy it. `ClaimGuard` collects the facts for such
-decisions, and `engine/rules/claims.py`, imported as `rules`, makes them. A run calls the guard in this order:
+`database` must not apply it, and the teardown of `db` must not destroy it. `db` is then a *leaving* unit, and a new
+unit that may be a leaving one under another name, like `database`, is a possible *successor*.
 
-1. `preload` reads the other environments' claims.
-2. `establish`, only before teardowns, asks the drivers of new units such as `database` which resources they would use.
-3. `request` checks and reserves a unit's *static* claims, which follow from its source, before its start is recorded.
-4. `confirm` checks the claims that its driver finds at run time, before the first effect.
+`ClaimGuard` collects the facts, and `engine/rules/claims.py`, imported as `rules`, decides. A run calls, in order:
 
-A unit's `Claims` have one of these forms. The *instance id*, such as a Terraform state's lineage, survives a move.
+1. `preload`, which reads the other environments' claims.
+2. `establish`, only before teardowns, which has the drivers of possible successors report their resources.
+3. `request`, which checks and reserves a unit's *static* claims, those that follow from its source, before it starts.
+4. `confirm`, which checks the claims that the unit's driver finds at run time, before the first effect.
+
+The rules compare `Claimant`s, which are units with their claims. A claimant is either a *declaration* in a commit, or
+an *owner*, which nyl's state records. Its `Claims` have one of these forms:
 
     None                   unknown: only the driver can find them, or an earlier release stored none
     {}                     the unit claims nothing
-    {name: ABSENT}         reserved: the resource does not exist yet, or has no id
-    {name: instance id}    the resource exists
-    {name: None}           the resource has existed, but its id is unknown
+    {name: ABSENT}         *reserved*: the resource does not exist yet, or has no id
+    {name: instance id}    *established*: it exists. The id, such as a Terraform state's lineage, survives a move.
+    {name: None}           also established: the resource has existed, but its id is unknown
 
-`rules.established` keeps the claims of the last two forms, whose resources are known to have existed. A *declaration*
-is a unit as a commit declares it, and an *owner* is a unit as nyl's state records it.
+Two kinds of unit differ:
 
-A preview must not take over existing resources, which its removal would destroy. Before `request`, a *probe* therefore
-reads its unit's Terraform state (`new_claims.py`), and only an empty one is reserved.
-
-A script's spec lists its claims, so they can also change while nothing runs. `claim_warnings` reports those changes.
+* A preview's unit must not take over existing resources, because removing the preview would destroy them. Before
+  `request`, a *probe* therefore reads its Terraform state (`new_claims.py`), and only an empty state is reserved.
+* A script lists its claims in its spec, so they can change while nothing runs. `claim_warnings` reports such changes.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
@@ -67,10 +68,10 @@ FindClaims = Callable[[Claimant], Claims | str]
 
 
 class Request(Struct, frozen=True):
-    """One unit's claims during an execution or teardown."""
+    """A unit's request to use resources for one execution or teardown, and the guard's answer."""
 
     unit: Claimant
-    """The unit with the claims that it had before."""
+    """The unit, with the claims that it had before this request."""
     work: Work
     wanted: Claims
     """The claims that it is about to use."""
@@ -86,8 +87,8 @@ class Request(Struct, frozen=True):
     def reserved(self) -> Claims | None:
         """The claims to store in the start record, so that they survive a killed run."""
         if self.unit.claims is None and self.unit.applied:
-            # It has a receipt, but its resources are unknown. Storing `wanted` would describe them as absent, and skip
-            # the check that they still exist (`rules.continuity_error`).
+            # The unit has a receipt, but its resources are unknown. Storing `wanted` would mark them as `ABSENT`, and
+            # `rules.continuity_error` would then no longer check that they still exist.
             return None
         if self.error is not None:
             # A refused claim must not block the resource's owner.
@@ -114,7 +115,7 @@ class ClaimGuard:
         self._own_units: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
         self._own_index = ClaimIndex()
-        """Every value that `_own_units` has had, indexed by resource. It only narrows the search."""
+        """Finds the names in `_own_units` by resource. It keeps outdated entries, so it only narrows the search."""
         self._dead_run_units: list[Claimant] = []
         """This environment's units that a dead run started, and whose results are not imported yet."""
         self._declared_by_commit: dict[str, Declarations] = {}
@@ -122,9 +123,9 @@ class ClaimGuard:
         self._competing_cache: dict[tuple[str, Work], ClaimIndex] = {}
         """The results of `_competing_declarations`, by its arguments."""
         self._successor_claims: dict[_DeclarationKey, Claims | str] = {}
-        """The claims that `establish` read for each new unit, or the reason that it could not."""
+        """The claims that `establish` read for each possible successor, or the reason that it could not."""
         self._assumed_to_run_first: set[_DeclarationKey] = set()
-        """The new units that a plan assumes to have run before its teardowns."""
+        """The new units that a plan assumes to have run before its teardowns; see `plan_teardown`."""
         self._rendered_units = cache(self._render_units)
         self.requests: dict[str, Request] = {}
         """Each unit's latest request, by name."""
@@ -138,11 +139,14 @@ class ClaimGuard:
                 self._readable_other_states()
 
     def establish(self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims) -> None:
-        """Read the claims of the new units that may use a leaving unit's resources. Call it while no unit runs."""
+        """Read the claims of the leaving units' possible successors with `find`. Call it while no unit runs.
+
+        `ledger`, here and below, is the state with the run's own results on top.
+        """
         for document in leaving:
             driver = self._units.workspace.recorded_driver(document.unit)
             if _is_teardown_by_command(document):
-                # The operator asked for this teardown, so it is not half of a rename.
+                # The operator asked for this teardown, so the unit was not merely renamed.
                 continue
             if document.unit.kind == SCRIPT_KIND or not has_claims(driver):
                 # Only a driver that finds its resources at run time can find them under another name.
@@ -157,7 +161,7 @@ class ClaimGuard:
         unit = self._own_units[leaving.unit.name]
         may_have_resources = unit.claims is None or bool(rules.established(unit.claims))
         if not may_have_resources:
-            return
+            return  # A successor has nothing to take over.
         for new in self._possible_successors(unit, leaving, source_commit):
             # Drivers with the same namespace, such as Terraform and OpenTofu, name their resources alike.
             is_comparable = new.claims is not None and new.namespace == namespace
@@ -167,7 +171,8 @@ class ClaimGuard:
     def _possible_successors(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
         """Return the units that were declared after `leaving` last ran, and are not known to have their own resources.
 
-        Units that only HEAD declares are left out: reading their claims runs their code, which is not trusted here yet.
+        Units that HEAD declares, but the source commit does not, are left out. Reading their claims would run their
+        code, which this environment does not trust yet.
         """
         before = self._declared_at(leaving.source_commit)
         declared = self._declared_at(source_commit)
@@ -178,7 +183,7 @@ class ClaimGuard:
     ) -> Request | None:
         """Check and reserve a unit's static claims, and those `found` by a probe. Return None if it has no claims.
 
-        A refusal is not raised, but stored in the request's `error`. `ledger` is the run's view of the state.
+        A refusal is not raised, but stored in the request's `error`.
         """
         identity = document.unit
         if not has_claims(self._units.workspace.recorded_driver(identity), document.spec):
@@ -215,8 +220,9 @@ class ClaimGuard:
         unit = self._own_units.get(identity.name, new)
         if not self._is_preview:
             return unit
-        # Keep a reserved claim only if it is stored, which shows that a probe found the Terraform state empty. With one
-        # that is derived from its source, a preview could adopt resources that it did not create, and destroy them.
+        # A preview may use the resources that it has reserved, and later destroys them. So count only the reservations
+        # in its stored document, for which a probe found the Terraform state empty. `unit.claims` may have others,
+        # which were derived from the unit's source without a probe.
         recorded = ledger.desired_of(identity.name)
         stored = recorded.claims if recorded else None
         return replace(unit, claims={**(stored or {}), **rules.established(unit.claims)})
@@ -239,7 +245,10 @@ class ClaimGuard:
         return rules.preview_adoption_error(request.unit, probed)
 
     def _conflicts_only_before_move(self, request: Request) -> bool:
-        """Return whether a unit was moved here after the deployed commit, and HEAD has no conflict with it."""
+        """Return whether a conflict will end once this environment deploys HEAD.
+
+        For example, a unit has moved here from dev. The source commit still declares it in dev, but HEAD does not.
+        """
         at_head = self._declared_at(self._units.workspace.head or request.source_commit)
         declaration = request.unit.declaration
         is_only_at_head = declaration in at_head and declaration not in self._declared_at(request.source_commit)
@@ -269,10 +278,13 @@ class ClaimGuard:
             return rules.dropped_claims_warning(recorded, dropped)
 
     def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
-        """Add a planned teardown to `requests`. Call it before the plans start, because parts of it lack the lock.
+        """Like `request`, but for a teardown that is only planned.
 
-        A teardown is refused while a new unit that has not run yet may be the same unit under another name. If that
-        unit's resources do not exist, it is a different one, and a reconcile would run it first. So a plan ignores it.
+        Suppose that a commit removes `db` and adds `cache`. The teardown of `db` can be refused until `cache` has run,
+        because `cache` may be its successor. If the resources of `cache` do not exist, it is a different unit, which
+        a reconcile would run first. The plan therefore assumes that `cache` has run.
+
+        Call this before the plans start on other threads, because it does not hold the lock throughout.
         """
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:
@@ -292,7 +304,7 @@ class ClaimGuard:
         with self._lock:
             is_first_report = not self.requests[name].confirmed
             request = replace(self.requests[name], wanted=dict(found), confirmed=True)
-            # Later reports describe the unit's own changes, such as a new serial, and must not stop it halfway.
+            # Later reports show the unit's own changes to its Terraform state, and must not stop the unit halfway.
             if is_first_report:
                 error = self._run_time_error(request, found)
                 if error is not None:
@@ -313,13 +325,13 @@ class ClaimGuard:
         return error
 
     def is_owned_elsewhere(self, name: str) -> bool:
-        """Return whether a preview's unit, whose teardown was refused, can be released because it owns no resource.
+        """Return whether nyl may forget a preview's unit after its teardown was refused.
 
-        That is so if it never used the resources, or if other environments have recorded all of them.
+        That is safe if the unit never used the resources, or if other environments have recorded all of them.
         """
         request = self.requests[name]
         if rules.is_new_to(request.unit, request.wanted):
-            # It was never allowed to use them, whether or not they have another owner.
+            # The unit has neither reserved nor used the resources, so it does not matter whether they have an owner.
             return True
         owners = [unit for unit in self._units_of_other_states() if rules.established(unit.claims)]
 
@@ -347,7 +359,7 @@ class ClaimGuard:
         self._own_index.add(unit)
 
     def _sync_with(self, ledger: Ledger) -> None:
-        """Synchronize with the ledger, from which units disappear as they are torn down or released."""
+        """Forget the units that the run has torn down or released, and add the recorded ones that are still missing."""
         for name in self._own_units.keys() & ledger.dropped:
             del self._own_units[name]
         for name, document in ledger.recorded.items():
@@ -407,13 +419,13 @@ class ClaimGuard:
         return rules.teardown_error(request.unit, request.wanted, users, in_preview=self._is_preview)
 
     def _refused_units(self) -> Iterator[Claimant]:
-        """Yield the units with the claims that this run refused them. Each may be a leaving unit under a new name."""
+        """Yield each unit whose execution this run refused, with the claims that it wanted. It may be a successor."""
         for request in self.requests.values():
             if request.error and request.work is Work.EXECUTION:
                 yield replace(request.unit, claims=request.wanted)
 
     def _without_dropped_claims(self, owner: Claimant, request: Request) -> Claimant:
-        """Remove from another script of this environment the claims that the run's source no longer gives it.
+        """If `owner` is another script of this environment, keep only the claims that its spec still lists.
 
         Otherwise two scripts that swap their resources would block each other.
         """
@@ -423,7 +435,7 @@ class ClaimGuard:
         return rules.without_dropped_claims(owner, self._rendered_units(request.source_commit))
 
     def _render_units(self, commit: str) -> Mapping[str, RenderedUnit]:
-        """Render all units of this environment, which can be a preview. `_declared_at` omits those without claims."""
+        """Render all units of this environment, even if it is a preview. `_declared_at` omits those without claims."""
         project = self._units.workspace.partial_project_at(commit)
         environment = project.environments.get(self._units.environment)
         if environment is None:
@@ -431,7 +443,7 @@ class ClaimGuard:
         return project.render_adding(environment, Problems()).units
 
     def _is_later_name(self, declared: Claimant, request: Request) -> bool:
-        """Return whether a declaration is the same unit after a rename that this environment has not reached yet."""
+        """Return whether `declared` is the requesting unit itself, renamed at HEAD but not yet in the source commit."""
         is_rename = declared.environment == request.unit.environment and request.unit.name in declared.former_names
         return is_rename and declared.declaration not in self._declared_at(request.source_commit)
 
@@ -456,7 +468,7 @@ class ClaimGuard:
                 yield replace(unit, claims=claims)
 
     def _successor_error(self, request: Request, document: DesiredUnit) -> NylError | None:
-        """Refuse a teardown while a new unit may be the leaving one under another name, even on a migrated state."""
+        """Refuse a teardown while the unit may have a successor, even one whose Terraform state has a new location."""
         if request.work is not Work.TEARDOWN or _is_teardown_by_command(document):
             return None
         unit = request.unit
@@ -466,7 +478,7 @@ class ClaimGuard:
         not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
         if error := rules.successor_error(unit, before, not_run_yet, owners):
             return error
-        # 2. `establish` could not read a new unit's claims.
+        # 2. `establish` could not read the claims of a new unit that is not proven to have other resources.
         for new in rules.unproven_units(unit, before, request.declared, owners):
             if new.environment != unit.environment:
                 continue  # This job is not expected to have another environment's credentials.
@@ -479,12 +491,13 @@ class ClaimGuard:
     def _reread_other_states(self, request: Request) -> None:
         """Reread environments that may take the same resource, now that this unit's start record is visible to them.
 
-        Of two runs that start concurrently, at least one therefore sees the other.
+        If two runs claim a resource at the same time, at least one of them then sees the other's start record.
         """
         wants_new_resource = not request.wanted.keys() <= rules.established(request.unit.claims).keys()
         is_new_script_claim = request.unit.is_script and wants_new_resource
         if is_new_script_claim and self._other_states:
-            # A script has no state lock to fall back on, and another run may use a commit that is unknown here.
+            # Reread all environments, because another run may declare the claim in a commit that is unknown here.
+            # Unlike Terraform, a script has no state lock that would stop the second run.
             self._states.invalidate()
             self._other_states = dict(_other_environments(self._states, self._units.environment))
             return
@@ -541,7 +554,7 @@ def claim_warnings(
     ledger = resolver.ledger
     warnings = []
     repository = states.store(prepared.environment).access.repository
-    # The run's own guard must not load the ledger before the results of dead runs are imported.
+    # Use a separate guard. The run's own must not read the ledger until the results of dead runs are imported.
     guard = ClaimGuard(states, RecordedUnits(states.workspace, prepared.name, repository))
     for name, unit in prepared.units.items():
         resolution = resolver.resolutions[name]
@@ -565,7 +578,7 @@ def _needs_claim_check(unit: CheckedUnit, resolution: "Resolution", ledger: Ledg
         return False
     document = ledger.desired_of(unit.name)
     if document is not None and _is_teardown_by_command(document):
-        # Its teardown deletes the resources of its recorded claims.
+        # The pending teardown deletes the resources of the recorded claims, so none is left behind.
         return False
     recorded = rules.script_claims(document, ledger.observed_of(unit.name)) if document else {}
     if recorded.keys() != set(spec["claims"]):
@@ -605,7 +618,7 @@ def _document_claims(units: RecordedUnits, document: DesiredUnit) -> Claims | No
 
 
 def _is_torn_down_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger) -> bool:
-    """Return whether the command that tears down `leaving` has already torn down a declared unit, as --all does."""
+    """Return whether the command that tears down `leaving` has already torn down `declared`, as --all does."""
     if declared.environment != ledger.snapshot.environment:
         return False
     document = ledger.desired_of(declared.name)
@@ -623,7 +636,7 @@ def _is_torn_down_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger)
 
 
 def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:
-    """Read the claims of every other environment, including those on default refs that are no longer declared."""
+    """Read the owners in every other environment, including undeclared ones whose state is still on default refs."""
     project = states.workspace.worktree
     found = dict[str, ReadState | NylError]()
     declared = project.declared

@@ -7,8 +7,9 @@ or of `rsync --delete`. `guarded` watches whether any process opens such a file,
 * While the unit only plans, the files are readable, because Terraform's `try()` would hide a permission error.
 * Before the unit's first effect, they are *locked*: they lose all permissions.
 
-Permissions do not stop root. For a script that runs as root, nyl therefore has to delete the files instead. It does not
-do so for Terraform, because an apply evaluates `fileexists` again. A provisioner's read is then reported afterwards.
+Permissions do not stop root. If nyl runs as root, it therefore deletes a script's files instead of locking them.
+Terraform's files remain even then, because an apply evaluates `fileexists` again. If a provisioner reads one, the unit
+fails after the apply.
 """
 
 from collections.abc import Callable, Mapping
@@ -34,9 +35,10 @@ def guarded(
     driver: Driver,
     operation: UnitOperation,
 ) -> _Outcome | Failed:
-    """Call `act` and return its outcome. `errors` has the files to guard, each with the error for opening it.
+    """Call `act`, which runs the unit's driver, and return its outcome.
 
-    If the unit opens one, it fails with that error, unless it is uncertain or the operation is a manual command.
+    `errors` maps each encrypted file to an error. If the unit opens a file, it fails with that file's error. The
+    outcome of an uncertain unit or of a manual command is not replaced.
     """
     may_have_effects = not _starts_read_only(driver, operation)
     guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, deletes=removes_encrypted_files(driver))
@@ -88,8 +90,8 @@ class _Guard:
         self._opened: set[Path] = set()
 
     def start(self) -> None:
-        """Watch the files. Lock or delete them if the unit may have effects, or if they cannot be watched."""
-        # A plan step may have replaced a file with a link, whose target must keep its permissions.
+        """Watch the files. Also lock or delete them if the unit may have effects, or if they cannot be watched."""
+        # Skip a file that a plan step has replaced with a link, because `chmod` would lock the link's target.
         files = [file for file in self._errors if file.is_file() and not file.is_symlink()]
         self._watch = watch_opens(files)
         if self._watch is not None and not self._may_have_effects:

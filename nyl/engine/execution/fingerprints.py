@@ -3,9 +3,12 @@
 A *fingerprint* is a program whose output is part of the key, such as `fingerprint: git describe --tags`. The unit then
 runs again when something other than its files changes.
 
-nyl calls `KeyInputs` when it computes a unit's key. The program runs once per *resolved spec*: the spec in which
-references, such as `fromUnit`, are replaced by their values. A spec without references is known from the start, so
-`evaluate_ahead` or `evaluate_in_job` can run those programs earlier, and in parallel.
+nyl calls a `KeyInputs` object when it computes a unit's key, and that object has `Fingerprints` run the program. The
+result is cached for each *resolved spec*: the spec in which references, such as `fromUnit`, are replaced by values.
+
+A spec without references is known from the start, so its program can run earlier, in parallel with others.
+`evaluate_in_job` and `evaluate_ahead` do that only to fill the cache. They ignore errors, because a failed program runs
+again when nyl computes the key, and its error is reported then.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -63,6 +66,7 @@ class Fingerprints(Struct):
 
         # The locale is not passed, because another runner's sort order or date format would change the execution key.
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
+        # Select the runner's variables that the program receives. Without a `provider`, it receives no secrets.
         admitted = admit_unit(spec, self.environ, provider=None, machine=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
             checkouts = self.workplace(unit.name)
@@ -70,7 +74,8 @@ class Fingerprints(Struct):
             # An unavailable Git filter fails the unit when it starts. An error here would stop the whole environment.
             directories = slot.prepare(checkouts, all_submodules=False, check_filters=False)
             roots = checkouts.roots(directories)
-            project_directory = directories.pop(MAIN)  # in the source commit; the rest belong to fields like `source`
+            # `MAIN` is the source commit's checkout. The others belong to spec fields such as `source`.
+            project_directory = directories.pop(MAIN)
             masker = tool_masker(admitted.secret_values, admitted.variables, self.secret_values(), [unit.name])
             context = UnitContext(
                 checkout=project_directory,
@@ -83,7 +88,7 @@ class Fingerprints(Struct):
                 roots=roots,
             )
             try:
-                # Move `.git` up one level, where Git still finds it, but a hash of the checkout's files does not.
+                # Move `.git` up one level. Git still finds it there, but a program that hashes all files does not.
                 with metadata_outside(context.roots[MAIN]):
                     return fingerprint(argv, unit.resolved(self.environment, spec), context)
             except NylError as error:
@@ -94,15 +99,16 @@ class Fingerprints(Struct):
 
 
 class KeyInputs(Struct, frozen=True):
-    """The execution key's inputs other than the spec. Fingerprints are skipped if `fingerprints` is None."""
+    """Provides the execution key's inputs other than the spec: a unit's files and its fingerprint."""
 
     contents: Mapping[str, UnitContents]
     """Each unit's commits, and the inputs that it declares."""
     inputs: Mapping[str, UnitInputs]
     """Each unit's input files, with their digests."""
     fingerprints: Fingerprints | None
+    """None to skip the fingerprint programs."""
     _attempted: list[str] = []
-    """The units that `evaluate_in_job` has evaluated, successfully or not. Only whether there are any matters."""
+    """The units whose programs `evaluate_in_job` has run, successfully or not."""
 
     def __call__(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> InputRecord | None:
         """Return a unit's input record, or None if its fingerprint is skipped."""
@@ -121,7 +127,7 @@ class KeyInputs(Struct, frozen=True):
         """
 
         def evaluate(unit: CheckedUnit) -> None:
-            with suppress(NylError):  # computing the unit's key raises the error again, and reports it
+            with suppress(NylError):
                 self(unit, unit.rendered.spec)
 
         by_name = {unit.name: unit for unit in self._evaluable_early(units)}
@@ -129,7 +135,7 @@ class KeyInputs(Struct, frozen=True):
         yield from workers.map(lambda name: partial(evaluate, by_name[name]), by_name)
 
     def evaluate_ahead(self, units: Iterable[CheckedUnit], concurrency: int) -> None:
-        """Like `evaluate_in_job`, but use new threads and wait for them. Computing a key repeats a failed program."""
+        """Run the fingerprints of the units without references on new threads, and wait for them."""
         if self._attempted:
             # `evaluate_in_job` has done this. Repeating it would only run the failed programs once more.
             return

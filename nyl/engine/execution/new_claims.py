@@ -4,10 +4,12 @@ Both entry points start the unit's plan, and abort it as soon as the driver repo
 `init` and reads the state's lineage, which is the claim's *instance id*. The result maps the state's location to that
 id, or to `ABSENT` if the state does not exist.
 
-* `ClaimFinder` runs before a teardown, to find out whether a new unit has taken over the leaving unit's state. If it
-  cannot, it returns the reason, for the teardown's error message.
-* `probe_claims` runs before a preview's unit starts, to keep it from adopting existing resources. If it cannot read the
-  claims, it returns the failure of that unit.
+* `ClaimFinder` runs before a teardown. It finds out whether a new unit uses the Terraform state of the unit that is
+  about to be destroyed, as after a rename. If reading fails, it returns the reason, for the teardown's error message.
+* `probe_claims` runs before a preview's unit starts, to keep the unit from adopting existing resources. If reading
+  fails, it returns the failure of that unit.
+
+Neither decides anything. The run's `ClaimGuard` checks the claims that they return.
 """
 
 from collections.abc import Mapping
@@ -49,7 +51,7 @@ class ClaimFinder(Struct):
     def __call__(self, declared: Claimant) -> Claims | str:
         """Return a unit's claims with their instance ids, or the reason that they cannot be read.
 
-        If its driver cannot plan or reports none, return the claims that follow from its source alone.
+        If the unit's driver cannot plan or reports no claims, return those that follow from the unit's source alone.
         """
         from nyl.units.execution import plan
 
@@ -97,7 +99,7 @@ class ClaimFinder(Struct):
             if rendered is None or rendered.source.commit != self.commit:
                 declared = workspace.project_at(self.commit).environments[name]
                 rendered = render_environment(workspace, declared, Source(self.commit), invocation.sources)
-            # `prepare` would raise an entry of `failures`, which is an error from rendering the run's own source.
+            # `failures` has the errors from rendering the run's own source. Clear it, or `prepare` would raise them.
             at_commit = replace(invocation, rendered={name: rendered}, failures={})
             self._prepared[name] = at_commit.prepare(name)
         return self._prepared[name]
@@ -108,9 +110,9 @@ def probe_claims(
 ) -> Claims | Failed:
     """Read the claims of a preview's unit that has applied nothing yet. Return {} if it needs no probe or has none.
 
-    A Terraform state without resources counts as `ABSENT`. The run refuses any other, unless the unit has reserved it
-    before. The start record is written after the probe, so it reserves only a state that was empty. Even if the run is
-    killed, that record shows that any resources in the state are the preview's own.
+    A Terraform state without resources counts as `ABSENT`, and the unit's start record then reserves it. The guard
+    refuses a state with resources, unless an earlier start record has reserved it. A reservation therefore shows that
+    the state's resources are the preview's own, even after a killed run.
     """
     from nyl.units.execution import plan
 
@@ -152,11 +154,11 @@ def _needs_probe(unit: "CheckedUnit", spec: Mapping[str, Any], observed: Observe
     if unit.is_script:
         return False  # Its spec already lists its claims.
     if unit.rendered.kind == PUBLICATION_KIND:
-        # Published manifests record their owner themselves. The probe passes no receipt, so the driver would mistake
-        # the unit's own manifests for those of another unit.
+        # Published manifests record their owner themselves. The probe passes no receipt, so the driver would reject
+        # the unit's own manifests.
         return False
-    # A unit with an established claim has used a Terraform state before. `ClaimGuard` checks at run time that the unit
-    # still finds the same state.
+    # `established` keeps the claims whose resources have existed. If there are any, `ClaimGuard` checks at run time
+    # that the unit still finds the same Terraform state.
     has_used_state = observed is not None and bool(established(observed.claims))
     return not has_used_state
 

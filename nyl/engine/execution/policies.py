@@ -1,9 +1,10 @@
-"""Run the programs of a unit's policies on its plan. Anything but exit code 0 is a failure.
+"""Run the programs of a unit's policies on its plan. A policy passes if its program exits with code 0.
 
 Each program runs in its own checkout, and finds the plan's JSON, its *document*, in the file `$NYL_PLAN`. `nyl plan`
 calls `PolicyCheck.check`, and an execution or teardown calls `PolicyCheck.enforce`.
 
-One policy can run twice: a pull request is checked with its own version of the policy, and with the base branch's.
+One policy can run twice: a pull request is checked with its own copy of the policy, and with the base branch's. Each
+copy is a `PolicyVersion`, whose `origin` says in messages where it comes from.
 """
 
 import math
@@ -42,15 +43,16 @@ class PolicyCheck(Struct, frozen=True):
     environment: Environment
     unit: str
     operation: str
+    """`execute` or `teardown`."""
     versions: Sequence[PolicyVersion]
-    """The policies to run, each with the commit that provides it. Its `origin` names that commit in messages."""
+    """The policies to run."""
     results: dict[str, tuple[PolicyResult, ...]]
-    """Receives the results, by unit."""
+    """The results of all units, by name. `check` and `enforce` store this unit's results here."""
 
     def check(self, planned: Planned, context: UnitContext) -> Failed | None:
         """Check a plan that will not be applied, and store the results. A policy without its credentials is skipped.
 
-        A failed policy is only a result. `Failed` means that the run was cancelled, or that the plan has no document.
+        Return None even if a policy fails. Return `Failed` only if the run was cancelled or the plan has no document.
         """
         return self._run_all(planned, context, without_credentials=PolicyOutcome.SKIPPED)
 
@@ -63,6 +65,7 @@ class PolicyCheck(Struct, frozen=True):
         """
         if failed := self._run_all(planned, context, without_credentials=PolicyOutcome.FAIL):
             return failed
+        # A person who approves this plan by its digest overrides the failed policies with `enforcement: approval`.
         if permission.waives_policies(planned, self.results[self.unit]):
             self.results[self.unit] = with_waivers(self.results[self.unit])
         results = self.results[self.unit]
@@ -72,7 +75,10 @@ class PolicyCheck(Struct, frozen=True):
         return results
 
     def _run_all(self, planned: Planned, context: UnitContext, without_credentials: PolicyOutcome) -> Failed | None:
-        """Run all policies. `context` is the unit's, whose masker knows the plan's sensitive values."""
+        """Run all policies and store their results. A policy that lacks credentials has the given outcome.
+
+        `context` is the unit's own context, whose masker knows the plan's sensitive values.
+        """
         if planned.document is None:
             message = "the driver has the capability `policy`, but its plan has no document"
             return Failed(FailureCategory.DRIVER_ERROR, retryable=True, message=message, started=False)
@@ -102,12 +108,12 @@ class PolicyCheck(Struct, frozen=True):
         # The environment's `spec.admission` must allow the variables and secrets that the policy requests.
         if error := admission_error(policy, self.environment):
             return PolicyOutcome.FAIL, output.finish(error.diagnostic.message)
-        # They are selected as for a unit, and include the runner's certificates and locale.
+        # Select the policy's variables and secrets as for a unit. `machine` has the runner's certificates and locale.
         machine = machine_variables(policy.spec, self.invocation.workspace.config.runner_variables)
         secrets = project_secrets(self.invocation.workspace, self.environment.name)
         admitted = admit_unit(policy.spec, self.invocation.workspace.environ, secrets, machine=machine)
         context.masker.add(*admitted.secret_values)
-        # This kind of masker can also hide, in text only, the variables whose names suggest a secret.
+        # Also keep the values of variables whose names suggest a secret out of the displayed text.
         if isinstance(context.masker, DisplayMasker):
             context.masker.hide_variables(likely_secrets(admitted.variables))
         if missing := admitted.failure():
@@ -144,7 +150,7 @@ class PolicyCheck(Struct, frozen=True):
             return PolicyOutcome.FAIL, output.finish(context.masker.mask(f"the check could not start: {problem}"))
         # The program may have printed a value before it registered that value with `::add-mask::`.
         output.text = context.masker.mask(output.text)
-        reason = interruption_reason(argv[0], result, policy.timeout)
+        reason = interruption_reason(argv[0], result, policy.timeout)  # None if the program ran to its end
         if reason is None and result.exit_code == 0:
             return PolicyOutcome.PASS, output.finish()
         has_unit_deadline = policy_context.deadline == context.deadline

@@ -1,12 +1,16 @@
 """Build the documents that a run stores about its units, and compare them with the stored ones.
 
-* Before a unit starts, `desired_document` describes its spec and inputs. `changes_of` says how they have changed.
-* When it ends, `receipt_checkpoint` or `condition_checkpoint` records its result.
+Each unit has two documents: the *desired* one has its spec and inputs, and the *observed* one has its receipt and any
+condition. In this module, `recorded` is the document that is already stored.
+
+* Before a unit starts, `desired_document` builds its desired document. `changes_of` says how its inputs have changed.
+* When the unit ends, `receipt_checkpoint` or `condition_checkpoint` builds its observed document.
 * A unit that does not run may still need a new desired document, for example after an edit of its `teardown` script.
   `changed_without_running` decides that, and `step_warnings` warns if the new script may not match the deployment.
 * `audit_details` summarizes the approvals, forced units and drift repairs for the transition commit.
 
-A stored value can contain a GitHub secret. Its position is stored too, for the jobs that do not know that secret.
+A spec or an output can contain the value of a GitHub secret. The document then also stores where that text is, its
+*secret ranges*, because a later job may not know the secret and could not find it.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -64,7 +68,7 @@ class RunFacts(Struct, frozen=True):
     read_desired: str
     """The commit of the state's `desired` branch that the run has read."""
     operation: str = "reconcile"
-    """The name in leases, run records and transitions."""
+    """The command's name, as stored in the lease, the run ref and the transition commit."""
     reason: str = ""
     """The operator's --reason."""
     approver: Approver | None = None
@@ -123,15 +127,15 @@ def desired_document(
         former_names=former_names(same_incarnation) if same_incarnation else (),
     )
     if recorded is not None and _is_equivalent(recorded, document):
-        # Otherwise each later commit to the producers' state would rewrite the document.
+        # Keep the stored document. Otherwise, every commit to a producer's state would change it.
         return recorded
     return document
 
 
 def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
-    """Add the secrets' positions to a document that is written anyway.
+    """Add the secret ranges to a document. Call this only after deciding that the document must be written.
 
-    Jobs know different secrets, so different positions alone must not cause a write.
+    Each job knows different secrets, so the ranges can differ although the unit has not changed.
     """
     return replace(document, secret_ranges=facts.locate_secrets(document.resolved_spec))
 
@@ -144,17 +148,18 @@ def changed_without_running(
         return False
     if recorded.spec != document.spec or recorded.resolved_spec != document.resolved_spec:
         return True
+    # `readiness` lists the problems that would keep the unit's teardown from completing.
     if recorded.readiness != document.readiness or recorded.execution_key != document.execution_key:
         return True
     # The unit was deployed from uncommitted files with --worktree, and the source is now an ordinary commit.
     if is_snapshot_ref(recorded.source_revision) and not is_snapshot_ref(document.source_revision):
         return True
-    # The files of a script's `verify` or `teardown` step have changed, and apply to the deployed resources.
+    # The files of a script's `verify` or `teardown` step have changed, and are safe to use with the deployed resources.
     return step_files is not None and step_files.changes(recorded, document).is_safe_update
 
 
 def changes_record(prepared: PreparedEnvironment, ledger: Ledger, unit: CheckedUnit, resolution: Resolution) -> bool:
-    """Predict `changed_without_running` for a current unit, without a run."""
+    """Return whether a run would store a new desired document for a current unit."""
     recorded = ledger.desired_of(unit.name)
     document = desired_document(RunFacts.dry_run(prepared.name, prepared.source), unit, resolution, recorded)
     return changed_without_running(recorded, document, prepared.step_files)
@@ -191,6 +196,7 @@ def step_warnings(
     facts = RunFacts.dry_run(prepared.name, prepared.source)
     for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
+        # A warning means that the new files are unsafe, so only another change can replace the recorded document.
         keeps_recorded_commit = not changed_without_running(recorded, document)
         if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
             yield warning
@@ -238,6 +244,7 @@ def receipt_checkpoint(
     )
     if not is_inspected:
         receipt = facts.with_secret_versions(unit.name, receipt)
+    # The driver's test results are valid for exactly this execution, which is their `subject`.
     subject = Subject(document.unit.uid, receipt.execution_key, receipt.run)
     attestations = merge_results(None, subject, driver_results(outcome.attestations, finished))
     return Checkpoint(ObservedUnit(document.unit, receipt=receipt), outcome.artifacts, attestations=attestations)
@@ -253,14 +260,15 @@ def condition_checkpoint(
 ) -> Checkpoint:
     """Return the checkpoint of failed or uncertain work.
 
-    It keeps the previous receipt and claims, any record of `nyl exec` (a "repair"), and a teardown's progress.
+    From `recorded`, it keeps the receipt, the claims, a teardown's progress, and any *repair*: the record that a person
+    changed the unit with `nyl exec`.
     """
     condition = _condition(facts, document, outcome, now, work)
     receipt = recorded.receipt if recorded else None
     teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
     claims = recorded.claims if recorded else {}
     observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
-    # A driver returns `Failed` only if there were no unreported effects. Otherwise it returns `Uncertain`.
+    # A driver returns `Failed` only if it had no unreported effects. So only an uncertain unit sets `effects`.
     return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
 
 
@@ -352,7 +360,10 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
 
 
 def _is_equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
-    """Compare two documents, except for former names, secrets' positions, and where producers' receipts were read."""
+    """Return whether two desired documents are equal, apart from their former names and secret ranges.
+
+    `provenance` names the producer of each referenced value. The commit and run from which it was read are ignored too.
+    """
     comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
     if comparable != document:
         return False
@@ -364,7 +375,7 @@ def _without_commit_and_run(provenance: Mapping[str, Provenance]) -> dict[str, P
 
 
 def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
-    """Return how a resolved unit's inputs differ from those of its receipt, or None if they do not or it is unknown."""
+    """Return how a unit's inputs differ from those of its receipt. Return None if they are equal or unknown."""
     observed = ledger.observed_of(unit.name)
     receipt = observed.receipt if observed else None
     if receipt is None or receipt.execution_key == resolution.key:

@@ -6,6 +6,8 @@
     run `nyl reconcile -e prod --unit db --reapply --reason rotation`; if the deployed value is the newer one, ...
 
 The fix has up to three parts: the steps that must come first, the commands, and then cautions and hints.
+
+With `secrets.redeploy` in nyl.toml, a reconcile deploys a rotation automatically, and the warning says why it did not.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -39,6 +41,7 @@ class PendingRotation(Struct, frozen=True):
     file: str
     """The SOPS file's name."""
     secrets: tuple[OldSecret, ...]
+    """Each has a unit, a secret's key such as `db.password`, and a `response`: whether the unit can run again."""
     is_proposed: bool
     """Whether the file is that of a commit under review."""
     is_local: bool
@@ -46,14 +49,15 @@ class PendingRotation(Struct, frozen=True):
     redeploys: bool
     """Whether `secrets.redeploy` is set."""
     obstacles: tuple[OldSecret, ...]
-    """The old secrets of the units that `secrets.redeploy` cannot run. It then runs no other unit for these keys."""
+    """The old secrets of units that cannot run again. `secrets.redeploy` then deploys these keys to no unit."""
     unmerged: frozenset[str]
     """The keys whose value in the file is not the newest one of the source commit or the default branch."""
 
     def reapply_warning(self, failures: Mapping[str, Condition], *, can_redeploy: bool) -> Diagnostic:
-        """Return the warning for units that keep an old value. The rotation may have caused the `failures`.
+        """Return the warning for units that keep an old value.
 
-        `can_redeploy` is whether `secrets.redeploy` would run any of the units, whether or not it is set.
+        `failures` has the units that may have failed because of the new value. `can_redeploy` is whether setting
+        `secrets.redeploy` would be enough to run any of the units that keep the old one.
         """
         reapplied = self._with_failed_producers(failures)
         to_recover = [name for name, condition in failures.items() if not condition.retryable]
@@ -87,7 +91,7 @@ class PendingRotation(Struct, frozen=True):
         return fix
 
     def _with_earlier_steps(self, fix: Sentence, failures: Mapping[str, Condition]) -> Sentence:
-        """Put the steps that must come first in front of the commands. The last one that is added is read first."""
+        """Put the steps that must come first in front of the commands, in this order: resume, merge, import."""
         # If the backend rejected a failed unit's Terraform state, its new resources need a `terraform import`.
         if rejected := with_rejected_state(failures):
             fix = Sentence(f"first {import_step(rejected)}; then ", fix)
@@ -151,6 +155,6 @@ def is_one_off(unit: CheckedUnit) -> bool:
 
 def _gets_approve_option(unit: CheckedUnit) -> bool:
     """Return whether the printed command should include --approve for a unit."""
-    # The user has not seen this unit's plan, so the command must leave it waiting for an approval.
+    # If a unit requires approval and has a plan, the command must not approve that plan before the user has seen it.
     needs_review = unit.rendered.approval is not None and unit.reports_digest
     return needs_approval_to_rerun(unit) and not needs_review

@@ -1,16 +1,19 @@
 """Find the units that last ran with a secret that has since changed in the SOPS file. See docs/guide/secrets.md.
 
 Suppose that `db` and `web` use the secret with the *key* `db.password`, and a commit changes its value. That is a
-*rotation*. Secrets are not part of the execution key, because a rotation must not repeat a *one-off* script, which is
-one that may not be safe to repeat. Instead, each receipt records the *version* of each secret: a part of the random
-initialization vector that SOPS stores with the value. A version that differs from the file's is an `OldSecret`.
+*rotation*. It does not change the execution key, because it must not repeat a *one-off* script, which may be unsafe to
+run twice. Instead, each receipt records the *version* of each secret, which is part of the random initialization vector
+that SOPS stores with the value. If the file has another version, the unit has an `OldSecret`.
 
-With `secrets.redeploy`, `db` and `web` then run again. If `db` cannot, for example because it is held, it is an
-*obstacle*, and `web` does not run either, because it would receive a password that `db` never sets. A warning lists the
-units that keep an old value, with the --reapply command that updates them.
+With `secrets.redeploy` in nyl.toml, `db` and `web` then run again. If `db` cannot, for example because it is held, it
+is an *obstacle*. `web` does not run either, because it would receive a password that `db` never sets. A warning lists
+the units that keep an old value, with the --reapply command that updates them.
+
+That command must deploy the secret and no other change. After a rollback or a hotfix with --source, it therefore names
+the deployed commit, the *kept commit*.
 
 A run uses `check_file` to reject an outdated file, `redeployed_keys` to decide on a unit, `with_versions` to complete a
-receipt, and `warnings` for its report. `plan` and `status` report with `plan_warnings`. None depends on another's call.
+receipt, and `warnings` for its report. `nyl plan` and `nyl status` use `plan_warnings`.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -40,7 +43,7 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 
 _REMINDER_PERIOD = timedelta(days=30)
-"""How long after the file's last edit a rotation counts as reported, even if no deployment has recorded that."""
+"""This long after the file's last edit, a rotation counts as reported, even if no receipt records a warning."""
 
 
 class Rotations:
@@ -54,10 +57,10 @@ class Rotations:
         """Set for the plan of a pull request or another proposed commit, whose file replaces the checkout's."""
         self._file = SecretsFile(self._workspace, prepared.name, self._commit_under_review)
         self._keys_by_unit = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
-        # Read now, so that no file or fetch can come between a unit's execution and its receipt.
+        # Read the file now, so that no read or fetch is needed between a unit's execution and its receipt.
         self._current_file = self._file.current
         self._assumed_versions = self._versions_in_source_commits()
-        """Unit -> key -> its assumed version, for the receipts that record none."""
+        """Unit -> key -> version, for the units whose receipts record no versions."""
         self._old_at_start = self._old_secrets_of(self._keys_by_unit, snapshot.observed.get)
         self._redeploys = self._workspace.config.secrets.redeploy
 
@@ -71,7 +74,7 @@ class Rotations:
         self._file.check_source(source, keys)
         self._file.check_deployed(self._state.observed.values(), keys)
         warnings = self._file.upstream_warnings(keys)
-        if source.snapshot is None:  # --worktree requests the uncommitted changes
+        if source.snapshot is None:  # With --worktree, which sets `snapshot`, uncommitted changes are intended.
             warnings += self._file.uncommitted_warnings()
         return warnings
 
@@ -119,7 +122,7 @@ class Rotations:
     ) -> tuple[Diagnostic, ...]:
         """Warn about the units that keep an old value, except for the `reapplied` ones.
 
-        A pull request also gets a warning if its merge will not start the units that `secrets.redeploy` would run.
+        `resolutions` has each unit's status, and `ledger` is the state with this run's results on top.
         """
         names = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
         old = self._old_secrets_of(names, ledger.observed_of)
@@ -132,18 +135,18 @@ class Rotations:
         units = self._prepared.units
         to_reapply = [each for each in others if needs_reapply(units[each.unit], resolutions[each.unit], ledger)]
         warnings = self._reapply_warnings(to_reapply, _failed_units(resolutions, ledger))
-        # Merging a pull request does not deploy a promoted environment.
+        # Merging a pull request does not deploy a promoted environment, so `secrets.redeploy` is not enough there.
         if redeployed and self._commit_under_review and self._prepared.environment.source.promotion_path:
             warnings.append(self._pending_rotation(redeployed).promoted_warning())
         return self._with_source_options(warnings, stays_at_kept_commit=stays_at_kept_commit)
 
     def _stays_at_kept_commit(self, *, is_status: bool) -> bool:
-        """Return whether all units stay at a commit that a person has deployed with a rollback or with --source."""
-        # The state's `override` records that deployment. It `is_complete` if the commit applies to every unit.
+        """Return whether all units are at a kept commit, and stay there after this command."""
+        # The state's `override` records the rollback or hotfix. It `is_complete` if the commit applies to every unit.
         kept = kept_version(self._prepared.environment, self._state.override)
         if kept is None or not kept.is_complete:
             return False
-        # Except for a pull request's plan, a plan or a run replaces that commit with its own source commit.
+        # Any other plan or run replaces the kept commit with its own source commit.
         return is_status or self._commit_under_review is not None
 
     def _reapply_warnings(self, secrets: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
@@ -183,10 +186,13 @@ class Rotations:
                 yield OldSecret(name, key, deployed[key], response)
 
     def _response(self, unit: CheckedUnit, key: str, *, is_version_assumed: bool) -> Response:
-        """Classify how a unit responds to the rotation of one key.
+        """Classify how a unit responds to the rotation of one key. The last three responses can be obstacles.
 
-        RUNS: it can run again. IGNORES: it needs the secret only while it runs. The others can be obstacles: it is
-        HELD, is UNSAFE to repeat and may have stored the old value, or last ran with an UNKNOWN version.
+        * RUNS: The unit can run again with the new value.
+        * IGNORES: It needs the secret only while it runs.
+        * HELD: It has a hold.
+        * UNSAFE: It may have stored the old value, but is not safe to repeat.
+        * UNKNOWN: It could run, but may already have received the new value.
         """
         # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
         if _is_driver_secret(unit, key):
@@ -200,8 +206,8 @@ class Rotations:
         is_safe_to_repeat = recovery_policy(unit, unit.rendered.spec) is RecoveryPolicy.CONVERGE
         if not is_safe_to_repeat:
             return Response.IGNORES if is_forward_only(unit.rendered.spec) else Response.UNSAFE
-        # Without recorded versions, those of the unit's source commit were assumed. But a unit receives the checkout's
-        # secrets, which are the same only if the environment runs HEAD, as it does by default.
+        # An assumed version is that of the unit's source commit, but the unit received the secrets of the checkout.
+        # The two are certain to be the same only if the environment runs HEAD, which is the default source.
         runs_head = self._prepared.environment.source == EnvironmentSource()
         if is_version_assumed and not runs_head:
             return Response.UNKNOWN
@@ -225,7 +231,7 @@ class Rotations:
         return keys - self._file.merged_keys(self._prepared.source, keys)
 
     def _versions_in_source_commits(self) -> dict[str, dict[str, str]]:
-        """Return the versions for the units whose receipts have none, such as those of earlier releases."""
+        """For each unit whose receipt has no versions, as in earlier releases, return those of its source commit."""
         commits = {}
         for name in self._keys_by_unit.keys() & self._state.desired.keys() & self._state.observed.keys():
             receipt = self._state.observed[name].receipt
@@ -235,7 +241,11 @@ class Rotations:
         return {name: self._file.at(commit).versions(self._keys_by_unit[name]) for name, commit in commits.items()}
 
     def _needs_warning(self, secret: OldSecret, failed: Collection[str]) -> bool:
-        """Return whether to warn about an old secret. A unit that may never run again is usually named only once."""
+        """Return whether to warn about an old secret.
+
+        Most units are listed until they have run again. A unit that may never run again is listed only once, unless its
+        old secret affects other units.
+        """
         # The branch under review predates a rotation. Its value is the older one, and merging it does not undo that.
         if self._commit_under_review and secret.key in self._file.replaced_keys(self._prepared.source):
             return False
@@ -306,7 +316,7 @@ def _find_commit_under_review(invocation: Invocation, prepared: PreparedEnvironm
 
 
 def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
-    """Return whether --reapply would repeat a unit from the rollback or hotfix, even if it differs from the source."""
+    """Like `_needs_reapply`, but at a kept commit, where even a unit that differs from the source needs --reapply."""
     recorded = ledger.snapshot.desired.get(unit.name)
     if recorded is None or recorded.hold is not None or recorded.lifecycle is not LifecycleState.ACTIVE:
         return False
@@ -316,11 +326,15 @@ def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, led
 
 
 def _needs_reapply(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
-    """Return whether to advise --reapply: the unit may not run otherwise, and it would repeat the deployed code."""
+    """Return whether to advise --reapply for a unit.
+
+    The advice is needed if the unit may not run otherwise. It is safe only if --reapply would repeat the deployed code.
+    """
     # A rollback skips a unit with `forwardOnly: true`, such as a migration. --reapply would run its older code.
     if resolution.is_skipped:
         return False
     if resolution.status is DecisionStatus.BLOCKED:
+        # The unit waits for a producer. If it is forward-only and has run before, it may still turn out to be skipped.
         return not forward_only_commit(unit.rendered.spec, ledger.desired_of(unit.name), ledger.observed_of(unit.name))
     # A ready unit runs anyway. But if its `fingerprint` program was not run, it has no execution key, and is reported
     # as ready although it may be current.

@@ -1,12 +1,14 @@
 """Start each unit as soon as its producers have finished and a *slot*, one of the run's worker threads, is free.
 
-`Scheduler.run` takes an *agenda* (`agenda.py`), which says which units are ready and what their results unblock. Its
-*ledger* is the run's view of the state. A *wave* runs the ready units and all that they unblock.
-`Scheduler._run_until_done` is its loop, and `Dispatcher` has the threads.
+`Scheduler.run` takes an *agenda* (`agenda.py`), which says which units are ready and what their results unblock. The
+agenda's *ledger* is the state with this run's results on top. A *wave* runs the ready units and all that they unblock.
+Its loop is `Scheduler._run_until_done`, and `Dispatcher` has its threads.
 
 Suppose that `app` depends on `db`. The result of `db` shares one push with the start record of `app`, and `app` starts
-only after that push succeeds. Results that arrive during a push share the next one. The push also reads new holds, so a
-start is recorded only when its slot is free. Until then, the unit is in `_Wave.waiting`.
+only after that push succeeds. Results that arrive during a push share the next one.
+
+The push also reads new holds. So that a unit does not miss a hold while it waits for a slot, its start is recorded only
+once the slot is free. Until then, the unit is in `_Wave.waiting`.
 
 Deciding on `app` may need a slow *evaluation*, such as its `fingerprint` program. That runs in a slot too, so that it
 never delays a push.
@@ -63,9 +65,8 @@ class Evaluated(Struct, frozen=True):
 class Lookahead:
     """Decides how long to wait for more results, so that units that finish together share a push.
 
-    The scheduler uses only `pushed` and `linger`. `window`, `observe` and `close` remain for code written for nyl
-    0.1.0. They compute how many starts to record before their slots are free, which the scheduler does not do, because
-    such a unit would miss a hold that arrives while it waits.
+    The scheduler uses only `pushed` and `linger`. `window`, `observe` and `close` remain for code that was written for
+    nyl 0.1.0. They compute how many starts could be recorded before their slots are free.
     """
 
     def __init__(self, slots: int) -> None:
@@ -133,12 +134,12 @@ class Dispatcher:
         self._futures[started.unit.name] = self._pool.submit(self._run_unit, started)
 
     def evaluate(self, name: str, evaluation: Callable[[], None], timeout: timedelta) -> None:
-        """Run a deferred evaluation in a free slot. `timeout` only counts toward `due`."""
+        """Run a deferred evaluation in a free slot. `timeout` is not enforced, but `due` includes it."""
         self._timeouts[name] = timeout
         self._futures[name] = self._pool.submit(self._evaluate, name, evaluation)
 
     def due(self, starting: Collection[timedelta]) -> Instant | None:
-        """Return the latest time by which all work must end, or None if there is none.
+        """Return the time by which all work will have finished or timed out, or None if there is no work.
 
         `starting` has the timeouts of the units that are about to be submitted.
         """
@@ -241,16 +242,19 @@ class Dispatcher:
 
 @dataclass
 class _Wave:
-    """The progress of one wave. A unit's *depth* is how many units had to run before it, one after another."""
+    """The progress of one wave. Units get their slots in the order of their *depth*, and then of their names.
+
+    The depth is 0 for a unit that is ready from the start, 1 for a unit that such a unit unblocks, and so on.
+    """
 
     agenda: Agenda
     dispatcher: Dispatcher
     waiting: list[tuple[int, str]] = field(default_factory=list)
     """The units that wait for a slot and have no start record yet, as a heap of depths and names."""
     depths: dict[str, int] = field(default_factory=dict)
-    """Every unit that has entered this wave."""
+    """The depth of every unit that has entered this wave."""
     evaluations: dict[str, Callable[[], None]] = field(default_factory=dict)
-    """The waiting or running entries that only evaluate a unit, such as its fingerprint, instead of starting it."""
+    """The pending evaluations, by unit. When such a unit gets a slot, its evaluation runs instead of the unit."""
     stopped: bool = False
 
     def enqueue(self, names: Iterable[str], depth: int = 0) -> None:
@@ -312,10 +316,10 @@ class Scheduler:
                 break
             self._listener(WaveStarted(self.facts.environment, len(ready), agenda.done(ended), agenda.total(ended)))
             wave = self._run_wave(agenda, ready)
-            # Results stay unrecorded only if their push failed. That ends the run, so nothing is left to decide.
-            # Otherwise, decide again on the wave's units, the newly held ones and their consumers. `advance` may have
-            # left some to the next call of `ready`, as it does with inspections.
+            # If results are still unrecorded, their push has failed, which ends the run.
             if not self.outcome.unrecorded:
+                # Decide again on the wave's units, the newly held ones and their consumers. This can make more units
+                # ready, because an agenda may leave some for the next wave, as it does with inspections.
                 wave_units = wave.depths.keys()
                 agenda.renew([*wave_units, *agenda.ledger.holds])
         return self.outcome
@@ -423,13 +427,14 @@ class Scheduler:
             agenda.ledger.desired[name] = before
 
     def _revoke_start_record(self, name: str) -> None:
-        """Remove a start record with the next push. Without a result, it makes the unit uncertain if this run dies."""
+        """Remove a start record with the next push. Otherwise, the unit would become uncertain if this run dies."""
         self._revoked_start_records.add(name)
         self._must_push = True
 
     def _record_unapproved_plan(self, name: str, outcome: AwaitingApproval, agenda: Agenda) -> None:
         """Handle a driver that made no change because its plan differs from the approved one."""
         self._undo_start(name, agenda)
+        # The report shows the new plan's digest and, if nyl itself stopped the plan, the reason.
         agenda.ledger.replanned[name] = outcome.digest
         if isinstance(outcome, LimitExceeded):
             agenda.ledger.stopped[name] = outcome
@@ -447,7 +452,7 @@ class Scheduler:
         self._must_push = True
 
     def _push_and_start(self, names: Collection[str], wave: _Wave) -> None:
-        """Push the unrecorded results with the start records of `names`, and then give each name a slot."""
+        """Push the unrecorded results with the start records of `names`, and then start or evaluate each unit."""
         starting = {name: wave.agenda.begin(name) for name in names if name not in wave.evaluations}
         to_evaluate = [name for name in names if name not in starting]
         if not self._push_if_needed(starting, to_evaluate, wave):
@@ -483,8 +488,8 @@ class Scheduler:
         if not is_prevented:
             self._start(started, wave)
             return
-        # `ledger.holds` has only the holds that were sent to this run, for which the session records no start.
-        # `is_held` also covers a hold in the state, and one under the unit's former name.
+        # The push has written the start record, except if it found the unit in `ledger.holds`, the holds that were sent
+        # to this run. A unit can also be held in the state, or under its former name, and then has a record to revoke.
         has_start_record = name not in ledger.holds
         if has_start_record:
             self._revoke_start_record(name)
@@ -544,7 +549,10 @@ class Scheduler:
 
 
 def _teardown_continues(ended: Ended, before: ObservedUnit | None) -> bool:
-    """Return whether an unfinished teardown starts again in this run: its driver asks for that, and made progress."""
+    """Return whether an unfinished teardown starts again in this run.
+
+    Its driver must ask for that with `again`, and report other progress than it did the last time.
+    """
     outcome = ended.outcome
     if not (isinstance(outcome, Waiting) and outcome.again):
         return False

@@ -1,7 +1,10 @@
-"""Find the stopped units whose deployed version appears to be the broken one.
+"""Find the *suspects*: the units whose plans await approval, and whose deployed version appears to be the broken one.
 
-A hold lets a rollback continue without a unit that would delete a resource. It also keeps that unit's deployed
-version, so reports do not offer it for a suspect.
+Suppose that a rollback stops at `app`, because its plan would delete a disk. The report normally suggests a hold for
+`app`, so that the rollback can continue with the other units. But a hold keeps the deployed version of `app`. If `app`
+is a suspect, that would prolong the outage, so the report suggests no hold.
+
+`with_suspects` collects the facts from a run's results, and `is_suspect` decides.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -21,7 +24,14 @@ def is_suspect(
     stopped: Collection[str],
     has_change: Callable[[str], bool],
 ) -> bool:
-    """Return whether a unit has failed, has the only change, or has the only one that explains a failure."""
+    """Return whether a unit's deployed version appears to be the broken one. That is so in three cases:
+
+    1. The unit itself is `failing`.
+    2. No other unit is failing, has a `stopped` plan that awaits approval, or has a change.
+    3. A unit that depends on it is failing, such as a smoke test, and no other unit's change explains that failure.
+
+    `needs` maps each unit to its producers. `has_change` returns whether a unit has a change to deploy.
+    """
     others = (name for name in needs if name != unit)
     has_other_work = any(name in failing or name in stopped or has_change(name) for name in others)
     if unit in failing or not has_other_work:
@@ -38,7 +48,7 @@ def is_suspect(
 
 
 def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, ledger: Ledger) -> tuple[UnitReport, ...]:
-    """Mark the suspects among the units whose plans await approval."""
+    """Return a report's rows with the suspects marked. A row's `stop` says why its unit does not proceed."""
     reports = {row.unit: row for row in rows}
     declared = [reports[name] for name in prepared.units]
     stops = {row.unit: row.stop for row in declared if row.stop and _has_stopped_plan(row)}
@@ -54,10 +64,10 @@ def with_suspects(rows: Iterable[UnitReport], prepared: PreparedEnvironment, led
 
 
 def _has_own_change(prepared: PreparedEnvironment, ledger: Ledger, name: str) -> bool:
-    """Return whether a unit that has not started may have work regardless of its producers."""
+    """Return whether a unit that has not started may have work even if its producers' outputs stay the same."""
     unit = prepared.units[name]
     recorded = ledger.desired_of(name)
-    # Promoted values and fingerprints are not evaluated until the unit can start.
+    # Promoted values and fingerprints are not evaluated until the unit can start, so assume that they changed.
     if recorded is None or unit.promotions or prepared.has_fingerprint(name):
         return True
     return recorded.spec != unit.rendered.spec or recorded.inputs.files != prepared.inputs[name].record.files
@@ -69,6 +79,7 @@ def _has_stopped_plan(row: UnitReport) -> bool:
 
 def _has_failed(row: UnitReport, ledger: Ledger) -> bool:
     has_failed_test = any(each.status is AttestationStatus.FAIL for each in row.attestations)
+    # An attempt is an execution that started after the unit's last success, and has not succeeded.
     return has_failed_test or ledger.has_attempt(row.unit)
 
 
@@ -82,10 +93,12 @@ def _has_change(
     is_waiting = row.verdict in (Result.BLOCKED, Result.AWAITING_APPROVAL)
     if is_waiting:
         return _has_own_change(prepared, ledger, name)
-    # An earlier run of the same rollback may have deployed the change.
+    # A unit that succeeded later than `held` counts as changed, whether this run or an earlier run of the same rollback
+    # deployed it.
     return _finished_at(ledger, name) > _finished_at(ledger, held)
 
 
 def _finished_at(ledger: Ledger, unit: str) -> int:
+    """Return the time of a unit's last success in nanoseconds, or 0 if it has none."""
     observed = ledger.observed_of(unit)
     return observed.receipt.finished_at.ns if observed and observed.receipt else 0

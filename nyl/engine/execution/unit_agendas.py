@@ -2,7 +2,8 @@
 
 An *agenda* supplies the scheduler with work. The scheduler calls `ready` for the units that may start, `begin` for each
 one's start record, `checkpoint` for its result, `advance` for the units that this unblocks, and `renew` once no unit is
-running. Both agendas leave each unit's status to the `Resolver`, whose *ledger* is the state with this run's results.
+running. Both agendas leave each unit's status to the `Resolver`. Its *ledger* is the state with this run's results on
+top, and has two documents per unit: the *desired* one with its spec, and the *observed* one with its receipt.
 
 Suppose that a run was killed while it executed `db`, on which `app` depends. The recovery policy of `db` then decides
 what follows. With `converge`, `db` is safe to run again. With `inspect`:
@@ -11,7 +12,8 @@ what follows. With `converge`, `db` is safe to run again. With `inspect`:
 2. If it was, `db` gets a receipt. If it had no effect, `discard_inconclusive` lets `db` start again in this run.
 3. `Executions` runs the units that are now ready, and `alternate_agendas` returns to step 1 if necessary.
 
-A unit in `RunOutcome.ended` does not start again, so deleting its entry allows it to.
+The scheduler does not start a unit that is in `RunOutcome.ended`. `discard_inconclusive` and `resolve_again` therefore
+delete a unit's entry to let it start a second time.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -61,16 +63,16 @@ class Executor(Protocol):
     def __call__(
         self, unit: CheckedUnit, document: DesiredUnit, receipt: ReceiptFacts, approved_digest: Permission
     ) -> Outcome:
-        """Execute a unit if the permission `approved_digest` allows its plan. Never raises.
+        """Execute a unit. Never raises.
 
-        `receipt` describes its previous execution.
+        `receipt` describes its previous execution. `approved_digest` is the `Permission` that limits its plan.
         """
 
 
 class Executions(Struct, frozen=True):
     """Executes the ready units, limited to `only` if given.
 
-    `begin` fills the two private dictionaries for `checkpoint`. `frozen` only prevents reassigning a field.
+    `begin` adds an entry to each of the two private dictionaries, which `checkpoint` reads when the unit ends.
     """
 
     facts: RunFacts
@@ -81,13 +83,14 @@ class Executions(Struct, frozen=True):
     stops_at_waits: bool = False
     """Whether to start no more units once one awaits approval (--fail-fast)."""
     claims: ClaimGuard | None = None
+    """Checks and reserves each unit's claims, and keeps its answer in a `Request`."""
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
     """Reads the claims of a preview's unit before its start is recorded."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
     """The documents that the start records replaced."""
     _producer_receipts: dict[str, list[Receipt]] = {}
-    """For each unit, the receipts that the producers whose Terraform states it may read had at its start."""
+    """The result of `_receipts_of_read_states` for each unit, when it started."""
 
     @property
     def ledger(self) -> Ledger:
@@ -152,8 +155,9 @@ class Executions(Struct, frozen=True):
             # A script's record gets a copy of itself, so that the preview can tear it down even if it does not succeed.
             document = with_own_version(document, observed)
         decision = resolution.decision
-        # `limit` is what the plan may change, as with --plan. `restores` asks the driver to revert manual changes too.
+        # `limit` is what the plan may change, for example with --plan.
         permission = allowed_change(decision.approval, decision.limit)
+        # With `drifted`, the driver also reverts manual changes. `restores` is set after drift, and by --reapply.
         receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
         changed = changes_of(unit, resolution, self.ledger)
 
@@ -174,7 +178,7 @@ class Executions(Struct, frozen=True):
     ) -> DesiredUnit:
         """Return the unit's desired document, with the facts that later runs need even if this run is killed."""
         document = desired_document(self.facts, unit, resolution, recorded)
-        # Add the positions of GitHub secrets in the spec, so that a job which lacks those secrets can mask them too.
+        # Add the positions of GitHub secrets in the spec, for the jobs that do not know those secrets.
         document = with_secret_ranges(self.facts, document)
         # Add the last success and the attempts since, because the resources of each may exist.
         document = start_record(document, recorded, observed)
@@ -189,7 +193,7 @@ class Executions(Struct, frozen=True):
     ) -> tuple[DesiredUnit, Failed | None]:
         """Return the start record with the claims that it reserves, and the failure if the probe could not read them.
 
-        A refusal is not returned. It stays in the guard's request, for which the executor fails the unit.
+        If the claims are refused, `claims` keeps the error in its request. The executor then fails the unit.
         """
         found = None
         if self.probe:
@@ -346,7 +350,7 @@ class Inspections(Struct):
             checkpoint = receipt_checkpoint(
                 self.facts, unit, document, outcome, ended.began_at, ended.ended_at, approval, is_inspected=True
             )
-            # Keep the record that a person has changed the unit with `nyl exec` since then.
+            # Keep the `repair`: the record that a person has changed the unit with `nyl exec` since then.
             return replace(checkpoint, observed=replace(checkpoint.observed, repair=repair_of(observed)))
         assert observed is not None
         return Checkpoint(observed)
@@ -381,7 +385,7 @@ def alternate_agendas(inspections: Inspections, executions: Agenda) -> Iterator[
 
 
 def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) -> ObservedUnit:
-    """Record what became of the claims that a unit requested when it started."""
+    """Record the result of the claims that a unit requested when it started."""
     # If the claims were refused, the condition names the unit that owns the resource.
     observed = request.with_owner(observed)
     if _failed_before_effects(outcome):
