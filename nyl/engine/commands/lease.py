@@ -74,9 +74,11 @@ def recorded_store(workspace: Workspace, name: str) -> StateStore:
     states = States(workspace)
     try:
         environment = environment_named(workspace, name)
-    except NylError as unknown:
-        is_unknown = unknown.diagnostic.code is Code.ENVIRONMENT_UNKNOWN
-        store = _find_undeclared(states, name, unknown) if is_unknown and is_name(name) else None
+    except NylError as error:
+        may_be_former_environment = error.diagnostic.code is Code.ENVIRONMENT_UNKNOWN and is_name(name)
+        if not may_be_former_environment:
+            raise
+        store = _find_undeclared(states, name, unknown_name=error)
         if store is None:
             raise
         return store
@@ -137,10 +139,10 @@ def _break_document(broken: Break) -> Mapping[str, Any]:
     return {"run": broken.run, "by": broken.by, "at": broken.at.iso(), "reason": broken.reason}
 
 
-def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore | None:
+def _find_undeclared(states: States, name: str, unknown_name: NylError) -> StateStore | None:
     """Look for an undeclared environment on the default refs. Return None if the remote has none of them.
 
-    `unknown` is the error for its name, which is extended and raised if the remote is unreachable.
+    `unknown_name` is the error for its name, which is extended and raised if the remote is unreachable.
     """
     default_location = StateLocation.usual(name)
     store = states.unchecked_at(name, default_location)
@@ -148,7 +150,7 @@ def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore
     try:
         tips = access.look()
     except NylError as unreachable:
-        raise _lookup_error(unknown, unreachable) from unreachable
+        raise _lookup_error(unknown_name, unreachable) from unreachable
     if not tips.commits:
         return None
     # The record is the file state.yaml on a state branch. It has the location of all refs, or of a moved state.
@@ -164,8 +166,8 @@ def _find_undeclared(states: States, name: str, unknown: NylError) -> StateStore
     return states.unchecked_at(name, replace(default_location, coordination_prefix=prefix))
 
 
-def _lookup_error(unknown: NylError, unreachable: NylError) -> NylError:
-    diagnostic = unknown.diagnostic
+def _lookup_error(unknown_name: NylError, unreachable: NylError) -> NylError:
+    diagnostic = unknown_name.diagnostic
     cause = unreachable.diagnostic
     message = (
         f"{diagnostic.message} The remote could not be checked for a former environment with that name. {cause.message}"

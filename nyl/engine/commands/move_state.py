@@ -23,7 +23,7 @@ from nyl.core.structs import replace
 from nyl.engine.model.requests import Selection, SourceChoice, no_such_unit
 from nyl.engine.model.results import Report
 from nyl.engine.prepare.environment import RenderedEnvironment, render_environment
-from nyl.engine.prepare.invocation import open_invocation
+from nyl.engine.prepare.invocation import Invocation, open_invocation
 from nyl.engine.prepare.states import States, declared_environment, ledger_of
 from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.rules.former_units import as_moved, without_recorded
@@ -71,7 +71,7 @@ def move_state(workspace: Workspace, operation: StateOperation, url: str) -> Rep
     old_store = _find_in_repository(workspace, states, operation.environment, environment.state, url)
     _check_published(states, operation.environment, old_store)
     move = _StateMove(workspace, operation, old_store, new_store)
-    return operate_on(workspace, old_store, operation, move.change)
+    return operate_on(workspace, old_store, operation, move.relocate)
 
 
 def rename_environment(workspace: Workspace, operation: StateOperation, old: str, url: str | None) -> Report:
@@ -89,17 +89,18 @@ def rename_environment(workspace: Workspace, operation: StateOperation, old: str
             environment=old,
             location=workspace.worktree.environments[old].location,
         )
-    configured = environment.state
-    if url is not None and not _same_repository(workspace, configured, url):
-        configured = replace(configured, repository=RepositoryLocation(url))
-    old_store = _find_by_old_name(states, old, configured)
+    old_location = environment.state
+    if url is not None and not _same_repository(workspace, old_location, url):
+        old_location = replace(old_location, repository=RepositoryLocation(url))
+    old_store = _find_by_old_name(states, old, old_location)
     _check_published(states, old, old_store)
     move = _StateMove(workspace, operation, old_store, states.store(environment))
     try:
         return operate_on(workspace, old_store, replace(operation, environment=old), move.rename)
     except NylError as error:
         cause = error.diagnostic
-        if cause.code not in (Code.LEASE_BROKEN, Code.RUN_UNIMPORTED) or cause.environment != old:
+        old_needs_recovery = cause.code in (Code.LEASE_BROKEN, Code.RUN_UNIMPORTED) and cause.environment == old
+        if not old_needs_recovery:
             raise
         fix = Sentence(
             f"check out a revision that declares {old} and run ", command("recover", old), ", then repeat the rename"
@@ -121,18 +122,26 @@ def move_units(
     for error in invocation.failures.values():
         raise error
     old, new = (invocation.rendered[name] for name in environments)
+    old = _origin_to_check(invocation, old, new, units)
+    names = named_units(origin, units)
+    move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
+    old_operation = replace(operation, environment=origin)
+    operate_on(workspace, old_store, old_operation, move.retain)
+    return operate_on(workspace, old_store, old_operation, move.transfer)
+
+
+def _origin_to_check(
+    invocation: Invocation, old: RenderedEnvironment, new: RenderedEnvironment, units: Sequence[str]
+) -> RenderedEnvironment:
+    """Return the old environment, rendered at the commit at which it must no longer select the units."""
     is_old_promoted = bool(old.environment.source.promotion_path)
     is_new_promoted = bool(new.environment.source.promotion_path)
     if is_old_promoted and not is_new_promoted and old.rendering.units.keys() & set(units):
         # The old environment's promoted commit still selects the units, and the commit that deselects them cannot be
         # promoted before they have moved. So check the new environment's commit instead. After the move, runs of the
         # promoted commit skip the units.
-        old = render_environment(workspace, old.environment, new.source, invocation.sources)
-    names = named_units(origin, units)
-    move = _UnitMove(workspace, operation, old_store, new_store, names, old, new, require_hold=require_hold)
-    old_operation = replace(operation, environment=origin)
-    operate_on(workspace, old_store, old_operation, move.retain)
-    return operate_on(workspace, old_store, old_operation, move.transfer)
+        return render_environment(invocation.workspace, old.environment, new.source, invocation.sources)
+    return old
 
 
 def _find_in_repository(
@@ -188,25 +197,36 @@ class _StateMove:
         self._old_store = old_store
         self._new_store = new_store
 
-    def change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
+    def relocate(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Copy the state, and return the marker for its old location."""
         old_place = _place(self._old_store)
         new_place = _place(self._new_store)
         event = {"event": "moved", "from": old_place, "at": actor.at.iso(), "by": str(actor.identity)}
         record = snapshot.record
-        arrived = replace(record, location=location_record(self._new_store.access), events=(*record.events, event))
+        new_record = replace(record, location=location_record(self._new_store.access), events=(*record.events, event))
         trailers = trailers_of(self._workspace, self._operation, actor)
         trailers = with_trailers(trailers, snapshot.desired_commit, snapshot.observed_commit)
         headline = f"nyl: state move {snapshot.environment}"
         summary = {"movedFrom": old_place}
         message = format_transition(headline, summary, trailers)
-        arrival = MoveCommit(arrived, message, Committer(actor.identity, actor.at))
-        commits = copy_state(self._old_store.access, self._new_store.access, snapshot, arrival)
+        move_commit = MoveCommit(new_record, message, Committer(actor.identity, actor.at))
+        commits = copy_state(self._old_store.access, self._new_store.access, snapshot, move_commit)
         return self._marker(snapshot, actor, new_place, commits)
 
     def rename(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Rewrite the documents in place if the location is unchanged; otherwise copy them and leave a marker."""
         _check_no_evidence(snapshot, snapshot.observed)
+        change = self._renaming_change(snapshot, actor)
+        if self._old_store.refs.location == self._new_store.access.refs.location:
+            return change
+        transition = transition_of(self._workspace, self._operation, change, actor)
+        committer = Committer(actor.identity, actor.at)
+        commits = copy_renamed(self._old_store.access, self._new_store.access, snapshot, transition, committer)
+        new_place = {"environment": self._operation.environment, **_place(self._new_store)}
+        marker = self._marker(snapshot, actor, new_place, commits)
+        return replace(marker, details={**change.details, **marker.details})
+
+    def _renaming_change(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         old = snapshot.environment
         new = self._operation.environment
         new_access = self._new_store.access
@@ -224,7 +244,7 @@ class _StateMove:
         }
         names = {"fromEnvironment": old, "toEnvironment": new}
         events = (*state_record.events, event)
-        change = StateChange(
+        return StateChange(
             DraftTransition(
                 desired=renamed.desired,
                 observed=renamed.observed,
@@ -235,13 +255,6 @@ class _StateMove:
             ),
             details=names,
         )
-        if self._old_store.refs.location == new_access.refs.location:
-            return change
-        transition = transition_of(self._workspace, self._operation, change, actor)
-        committer = Committer(actor.identity, actor.at)
-        commits = copy_renamed(self._old_store.access, new_access, snapshot, transition, committer)
-        marker = self._marker(snapshot, actor, {"environment": new, **_place(self._new_store)}, commits)
-        return replace(marker, details={**names, **marker.details})
 
     def _marker(
         self, snapshot: StateSnapshot, actor: Actor, place: dict[str, str], commits: dict[str, str]
@@ -281,8 +294,9 @@ def _check_no_evidence(snapshot: StateSnapshot, units: Collection[str]) -> None:
 def _find_by_old_name(states: States, old: str, configured: StateLocation) -> StateStore:
     """Find a renamed environment's state on the configured refs, or on the default refs of its old name."""
     usual = StateLocation.usual(old)
-    default_refs = replace(configured, desired_ref=usual.desired_ref, observed_ref=usual.observed_ref)
-    candidates = dict.fromkeys((configured, default_refs, replace(usual, repository=configured.repository)))
+    with_default_branches = replace(configured, desired_ref=usual.desired_ref, observed_ref=usual.observed_ref)
+    with_all_defaults = replace(usual, repository=configured.repository)
+    candidates = dict.fromkeys((configured, with_default_branches, with_all_defaults))
     for location in candidates:
         store = states.store_at(old, location)
         commit = store.access.look().at(location.desired_ref)
@@ -315,7 +329,7 @@ class _UnitMove(Struct, frozen=True):
         self._check(old_state, self.new_store.read())
         retained = {unit: _retained(old_state.desired[unit]) for unit in self.units}
         desired = changed_documents(old_state.desired, {**old_state.desired, **retained})
-        return self._with_summary("retained", StateChange(DraftTransition(desired=desired)))
+        return self._summarized("retained", DraftTransition(desired=desired))
 
     def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Copy the units to the new state, and return the change that removes them from the old one."""
@@ -328,7 +342,7 @@ class _UnitMove(Struct, frozen=True):
         desired = changed_documents(old_state.desired, {**moved.desired, **deletions})
         observed = changed_documents(old_state.observed, {**moved.observed, **deletions})
         transition = DraftTransition(desired=desired, observed=observed, environment=self._with_former_units(old_state))
-        return self._with_summary("moved", StateChange(transition))
+        return self._summarized("moved", transition)
 
     def _with_former_units(self, old_state: StateSnapshot) -> EnvironmentRecord | None:
         """Record in the old environment where the units went, because a hotfix or a rollback may still declare them.
@@ -339,8 +353,9 @@ class _UnitMove(Struct, frozen=True):
         if record is None:
             return None
         removed_at = self.old_environment.source.commit
-        moved = (as_moved(old_state.desired[unit], removed_at, self.operation.environment) for unit in self.units)
-        return replace(record, former_units=(*without_recorded(record.former_units, old_state.desired), *moved))
+        earlier_entries = without_recorded(record.former_units, old_state.desired)
+        new_entries = (as_moved(old_state.desired[unit], removed_at, self.operation.environment) for unit in self.units)
+        return replace(record, former_units=(*earlier_entries, *new_entries))
 
     def _receive(
         self, old_state: StateSnapshot, moved: StateSnapshot, new_state: StateSnapshot, _: Actor
@@ -370,18 +385,13 @@ class _UnitMove(Struct, frozen=True):
             observations=observations,
             attestations=attestations,
         )
-        return self._with_summary("moved", StateChange(transition))
+        return self._summarized("moved", transition)
 
-    def _with_summary(self, result: str, change: StateChange) -> StateChange:
+    def _summarized(self, result: str, transition: DraftTransition) -> StateChange:
         route = {"fromEnvironment": self.old_store.refs.environment, "toEnvironment": self.operation.environment}
-        return replace(
-            change,
-            transition=replace(
-                change.transition, summary={"units": {unit: {"result": result} for unit in self.units}, **route}
-            ),
-            count=f"{len(self.units)} {result}",
-            details={result: list(self.units), **route},
-        )
+        summary: dict[str, object] = {"units": {unit: {"result": result} for unit in self.units}, **route}
+        details: dict[str, object] = {result: list(self.units), **route}
+        return StateChange(replace(transition, summary=summary), count=f"{len(self.units)} {result}", details=details)
 
     def _check(self, old_state: StateSnapshot, new_state: StateSnapshot) -> None:
         _check_no_evidence(old_state, self.units)
@@ -398,29 +408,20 @@ class _UnitMove(Struct, frozen=True):
         unit = document.unit
         old = document.unit.environment
         new = new_state.environment
-        select = f"change the labels or unitSelector so that {new} selects {unit.name} and {old} does not, and commit"
-        if path := self.new_environment.environment.source.promotion_path:
-            again = f", and repeat this move before you reconcile {new}"
-            select = Sentence(
-                select, "; then reconcile without --allow-teardown, run ", command("promote", path=path), again
-            )
-        wanted = self.new_environment.rendering.units.get(unit.name)
-        recorded = new_state.desired.get(unit.name)
+        selection_fix = self._selection_fix(unit.name, old, new)
+        declared_in_new = self.new_environment.rendering.units.get(unit.name)
         is_deployed = unit.uid is not None
         is_being_torn_down = is_permitted(document)
         if not is_deployed or is_being_torn_down:
             return "it is not deployed, or is being torn down", Sentence("check ", command("status", old))
-        if selected := self.old_environment.rendering.units.get(unit.name):
-            return f"{old} still selects it ({selected.location})", select
-        if wanted is None:
-            return f"{new} does not select it", select
-        if (wanted.api_version, wanted.kind) != (unit.api_version, unit.kind):
-            return f"it has kind {wanted.kind} in {new} ({wanted.location})", f"keep kind {unit.kind} for the move"
-        if (
-            recorded
-            and recorded.unit.uid != unit.uid
-            and not is_replaceable(recorded, new_state.observed.get(unit.name))
-        ):
+        if declared_in_old := self.old_environment.rendering.units.get(unit.name):
+            return f"{old} still selects it ({declared_in_old.location})", selection_fix
+        if declared_in_new is None:
+            return f"{new} does not select it", selection_fix
+        if (declared_in_new.api_version, declared_in_new.kind) != (unit.api_version, unit.kind):
+            problem = f"it has kind {declared_in_new.kind} in {new} ({declared_in_new.location})"
+            return problem, f"keep kind {unit.kind} for the move"
+        if _would_overwrite_result(document, new_state):
             return (
                 f"a unit of that name has already run in {new}",
                 Sentence(
@@ -433,6 +434,24 @@ class _UnitMove(Struct, frozen=True):
             hold = command("hold", old, unit=unit.name, reason=REASON)
             return f"it is not held in {old}", Sentence("run ", hold, ", then repeat the move")
         return None
+
+    def _selection_fix(self, unit: str, old: str, new: str) -> str:
+        fix = f"change the labels or unitSelector so that {new} selects {unit} and {old} does not, and commit"
+        if path := self.new_environment.environment.source.promotion_path:
+            again = f", and repeat this move before you reconcile {new}"
+            return Sentence(
+                fix, "; then reconcile without --allow-teardown, run ", command("promote", path=path), again
+            )
+        return fix
+
+
+def _would_overwrite_result(document: DesiredUnit, new_state: StateSnapshot) -> bool:
+    name = document.unit.name
+    existing = new_state.desired.get(name)
+    if not existing:
+        return False
+    is_same_unit = existing.unit.uid == document.unit.uid
+    return not is_same_unit and not is_replaceable(existing, new_state.observed.get(name))
 
 
 def _retained(document: DesiredUnit) -> DesiredUnit:

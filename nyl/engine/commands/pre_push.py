@@ -137,18 +137,19 @@ def check_push_from(cwd: Path, environ: Mapping[str, str], clock: Clock, push: P
     Git sets GIT_DIR for a repository outside the working tree. It is tried second because another hook may have leaked
     an unrelated value. Raises NYL-PUSH-INPUT and NYL-PROJECT-MISSING.
     """
-    git_dir = environ.get("GIT_DIR", "")
-    first_error: NylError | None = None
-    for directory in (cwd, *([cwd / git_dir] if git_dir else [])):
+    directories = [cwd]
+    if git_dir := environ.get("GIT_DIR", ""):
+        directories.append(cwd / git_dir)
+    errors: list[NylError] = []
+    for directory in directories:
         try:
             repository = Repository.discover(directory, environ, clock)
             return repository, check_push(repository, push)
         except NylError as error:
-            first_error = first_error or error
+            errors.append(error)
             if error.diagnostic.code not in _WRONG_REPOSITORY_ERRORS:
                 break
-    assert first_error is not None
-    raise first_error
+    raise errors[0]
 
 
 def check_push(repository: Repository, push: Push) -> PushReport:
@@ -193,28 +194,30 @@ class PushedTrees:
 
     def brings(self, pushed: PushedRef, project: CommitTree) -> bool:
         """Return whether the push changes the project at its ref, or includes a new commit that touches it."""
-        before = self.objects.resolve(pushed.old) if pushed.old else None
+        old_tip = self.objects.resolve(pushed.old) if pushed.old else None
         folder = project.project_folder
-        if before is not None and self._tree_id(before, folder) != self._tree_id(project.commit, folder):
+        if old_tip is not None and self._tree_id(old_tip, folder) != self._tree_id(project.commit, folder):
             return True
-        key = (project.commit, before, folder)
+        key = (project.commit, old_tip, folder)
         if key not in self._touched:
-            self._touched[key] = self._is_touched(*key)
+            self._touched[key] = self._has_new_commit(project.commit, old_tip, folder)
         return self._touched[key]
 
-    def _is_touched(self, commit: str, before: str | None, folder: str) -> bool:
-        """Return whether a commit not reachable from `before` or a remote-tracking ref touches the directory."""
-        known = ([before] if before else []) + [f"--remotes={self._remote}"]
-        arguments = ("rev-list", "-1", commit, "--not", *known, "--", folder or ".")
+    def _has_new_commit(self, commit: str, old_tip: str | None, folder: str) -> bool:
+        """Return whether a commit that the remote lacks, in the history of `commit`, touches the directory."""
+        on_remote = ([old_tip] if old_tip else []) + [f"--remotes={self._remote}"]
+        arguments = ("rev-list", "-1", commit, "--not", *on_remote, "--", folder or ".")
         result = self.repository.git("--literal-pathspecs", *arguments)
         # If Git fails, the project counts as touched and is checked.
         return result.code != 0 or bool(result.stdout.strip())
 
     def remembered(self, pushed: PushedRef) -> Iterator[str]:
         """Yield the remote's last known commits for the pushed ref, the current branch and its HEAD."""
-        names = [pushed.ref.removeprefix(_BRANCHES), *self._checked_out, "HEAD"]
-        revisions = [pushed.old or "", *(f"refs/remotes/{self._remote}/{name}" for name in names)]
-        yield from filter(None, map(self.objects.resolve, revisions))
+        branches = [pushed.ref.removeprefix(_BRANCHES), *self._checked_out, "HEAD"]
+        tracking_refs = [f"refs/remotes/{self._remote}/{branch}" for branch in branches]
+        for revision in (pushed.old or "", *tracking_refs):
+            if commit := self.objects.resolve(revision):
+                yield commit
 
     @cached_property
     def head(self) -> CommitTree | None:
@@ -260,8 +263,8 @@ class _PushCheck:
         changed = [project for project in found if project.refs]
         checked = tuple(self._check_project(project) for project in changed)
         # A SOPS file may be outside its project's directory, so unchanged projects count too.
-        exposed = dict.fromkeys(error for project in found for error in self._clear_text_errors(project.tree))
-        refusals = (*self._state_ref_errors(), *exposed)
+        clear_text = dict.fromkeys(error for project in found for error in self._clear_text_errors(project.tree))
+        refusals = (*self._state_ref_errors(), *clear_text)
         return PushReport(self._push, checked, unchanged=len(found) - len(changed), refusals=refusals)
 
     def _find_projects(self) -> list[_PushedProject]:
@@ -269,7 +272,9 @@ class _PushCheck:
         found: dict[tuple[str, str], _PushedProject] = {}
         for pushed in self._push.refs:
             commit = self._trees.commit(pushed)
-            for tree in self._trees.projects(commit) if commit else ():
+            if not commit:
+                continue
+            for tree in self._trees.projects(commit):
                 project = found.setdefault((tree.commit, tree.project_folder), _PushedProject(tree))
                 if self._trees.brings(pushed, tree):
                     project.refs.append(pushed.ref)
@@ -281,19 +286,20 @@ class _PushCheck:
 
         tree = found.tree
         folder = found.tree.project_folder
-        local_config = self._working_tree_config(folder)
+        working_tree_config = self._working_tree_config(folder)
         try:
-            config = _config_of(tree)
-            project = self._discovery(folder).project(tree, config)
+            pushed_config = _config_of(tree)
+            project = self._discovery(folder).project(tree, pushed_config)
             files = self._files(tree)
             problems = problems_of(project, folder, self._driver_of, lambda: files)
             problems += tree_problems(project, self._trees.repository, tree)
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
             problems += claim_problems(claimants, project.environments)
+            hook_config = working_tree_config or pushed_config
         except NylError as error:
-            config = local_config or ProjectConfig()
+            hook_config = working_tree_config or ProjectConfig()
             problems = error.diagnostics
-        return CheckedProject(folder, tree.commit, tuple(found.refs), problems, local_config or config)
+        return CheckedProject(folder, tree.commit, tuple(found.refs), problems, hook_config)
 
     def _clear_text_errors(self, tree: CommitTree) -> Iterable[Diagnostic]:
         folder = tree.project_folder
@@ -339,13 +345,13 @@ class _PushCheck:
         remote_commits: list[str] = []
         for pushed in self._push.refs:
             remote_commits += self._trees.remembered(pushed)
-        projects = list(self._declaring(self._working_tree_projects()))
+        projects = list(self._with_loaders(self._working_tree_projects()))
         for commit in dict.fromkeys(remote_commits):
-            projects += self._declaring(self._trees.projects(commit))
+            projects += self._with_loaders(self._trees.projects(commit))
         declared = DeclaredStates().of(projects)
         return tuple(refs for refs in declared if may_store_state_at(refs, self._push.url))
 
-    def _declaring(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
+    def _with_loaders(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
         for tree in trees:
             config = self._working_tree_config(tree.project_folder) or ProjectConfig()
             yield DeclaringTree(tree, config, self._discovery(tree.project_folder))
@@ -361,15 +367,17 @@ class _PushCheck:
         if root is None:
             return
         folders = _project_folders(head.entries) if head else set()
-        for folder in sorted(folders | _changed_folders(changes)):
+        for folder in sorted(folders | _folders_with_changed_config(changes)):
             base = CommitTree(self._trees.objects, head.commit, folder, head.entries) if head else None
             yield WorktreeTree(root, base, changes, folder)
 
     def _working_tree_config(self, folder: str) -> ProjectConfig | None:
         """Return a project's settings from the working tree, or None if they are unreadable."""
-        file = self._root / folder / FILE_NAME if self._root else None
+        if not self._root:
+            return None
+        file = self._root / folder / FILE_NAME
         try:
-            return load_config(file.read_bytes(), str(file)) if file else None
+            return load_config(file.read_bytes(), str(file))
         except (OSError, NylError):
             return None
 
@@ -402,6 +410,6 @@ def _folder_name(folder: PurePath) -> str:
     return "" if str(folder) == "." else str(folder)
 
 
-def _changed_folders(changes: Mapping[str, Changed]) -> set[str]:
+def _folders_with_changed_config(changes: Mapping[str, Changed]) -> set[str]:
     files = (Path(path) for path in changes)
     return {_folder_name(file.parent) for file in files if file.name == FILE_NAME}

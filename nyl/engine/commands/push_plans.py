@@ -30,7 +30,7 @@ from nyl.project.resources import Environment
 
 _BRANCHES = "refs/heads/"
 _TAGS = "refs/tags/"
-_Open = Callable[[], Workspace]
+_OpenWorkspace = Callable[[], Workspace]
 
 
 class PushPlan(Struct, frozen=True):
@@ -53,7 +53,7 @@ class _Base(Struct, frozen=True):
     is_pushed: bool
 
 
-def plan_push(open_workspace: _Open, checked: CheckedProject, destination: str = "") -> Iterator[PushPlan]:
+def plan_push(open_workspace: _OpenWorkspace, checked: CheckedProject, destination: str = "") -> Iterator[PushPlan]:
     """Plan the environments of `hooks.plan`. Errors become diagnostics, so that one does not hide another plan.
 
     `destination` is the name or URL of the remote that receives the push.
@@ -61,16 +61,17 @@ def plan_push(open_workspace: _Open, checked: CheckedProject, destination: str =
     groups: dict[_Base | None, list[str]] = {}
     try:
         workspace = open_workspace()
-        environments, unknown = _split_environments(workspace, checked.config.hooks.plan)
-        if unknown:
-            yield _failed(unknown)
+        environments, name_errors = _find_environments(workspace, checked.config.hooks.plan)
+        if name_errors:
+            yield _failed(name_errors)
         if not environments:
             return
         remote = SourceRemote(workspace)
         default = remote.refs.default_branch() or known_default_branch(workspace.repository)
         pushed = () if _is_other_remote(workspace.repository, destination) else checked.refs
         for environment in environments:
-            groups.setdefault(_base_of(remote, environment, default, pushed), []).append(environment.name)
+            base = _base_of(remote, environment, default, pushed)
+            groups.setdefault(base, []).append(environment.name)
     except NylError as error:
         yield _failed(error.diagnostics)
         return
@@ -81,7 +82,7 @@ def plan_push(open_workspace: _Open, checked: CheckedProject, destination: str =
             yield _failed(error.diagnostics)
 
 
-def _split_environments(workspace: Workspace, names: Iterable[str]) -> tuple[list[Environment], list[Diagnostic]]:
+def _find_environments(workspace: Workspace, names: Iterable[str]) -> tuple[list[Environment], list[Diagnostic]]:
     """Return the named environments, and diagnostics for the invalid names."""
     project = workspace.worktree
     known = list[Environment]()
@@ -111,16 +112,17 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
     """
     default = _full_ref(default)
     patterns = _deployed_ref_patterns(environment)
-    deployed = [ref for ref in pushed if any(fnmatchcase(ref, pattern) for pattern in patterns)]
-    if not all(ref.startswith(_BRANCHES) for ref in deployed):
+    pushed_and_deployed = [ref for ref in pushed if any(fnmatchcase(ref, pattern) for pattern in patterns)]
+    pushes_deployed_tag = any(not ref.startswith(_BRANCHES) for ref in pushed_and_deployed)
+    if pushes_deployed_tag:
         return None
-    branches = [ref for ref in (*patterns, *deployed) if _is_plain_branch(ref)]
-    branches.sort(key=lambda ref: (ref in pushed, ref == default), reverse=True)
-    for ref in (*branches, default):
+    candidates = [ref for ref in (*patterns, *pushed_and_deployed) if _is_plain_branch(ref)]
+    candidates.sort(key=lambda ref: (ref in pushed, ref == default), reverse=True)
+    for ref in (*candidates, default):
         if tip := remote.tips(ref).get(ref):
             return _Base(ref.removeprefix(_BRANCHES), tip, is_pushed=ref in pushed)
         if ref in pushed:
-            break  # the push creates the base
+            return None  # The push creates the branch, so there is nothing to merge.
     return None
 
 
@@ -140,7 +142,7 @@ def _full_ref(name: str) -> str:
     return name if name.startswith("refs/") else _BRANCHES + name
 
 
-def _plan_against(open_workspace: _Open, commit: str, base: _Base | None, selection: Selection) -> PushPlan:
+def _plan_against(open_workspace: _OpenWorkspace, commit: str, base: _Base | None, selection: Selection) -> PushPlan:
     """Plan the commit's merge with the base. Plan the commit itself if no merge is needed, possible or valid.
 
     A push to a ref that is deployed reports every unit that would leave. Any other push reports only those that its
@@ -150,27 +152,27 @@ def _plan_against(open_workspace: _Open, commit: str, base: _Base | None, select
     if base is None:
         return _plan_commit(workspace, commit, selection)
     merge_base = fetch_merge_base(SourceRemote(workspace).refs, commit, base.tip)
-    if merge_base == base.tip:
-        # The commit already contains the base.
-        return _plan_commit(workspace, commit, selection, since=None if base.is_pushed else merge_base)
+    contains_base = merge_base == base.tip
+    if contains_base:
+        return _plan_commit(workspace, commit, selection, removed_since=None if base.is_pushed else merge_base)
     if base.is_pushed:
         # Git accepts this push only with --force, which discards the base's commits instead of merging them.
-        behind = _behind(f"The remote's {base.name} has commits that this push would discard.", base)
+        behind = _behind_warning(f"The remote's {base.name} has commits that this push would discard.", base)
         return _plan_commit(workspace, commit, selection, warnings=[behind])
     merge = merge_commits(workspace.repository, merge_base, base.tip, commit) if merge_base else None
     if merge is None:
         reason = "they conflict, or Git is older than 2.38" if merge_base else "they have no common history"
-        behind = _behind(f"Planned commit {commit[:12]} without merging {base.name}: {reason}.", base)
-        return _plan_commit(workspace, commit, selection, since=merge_base, warnings=[behind])
+        behind = _behind_warning(f"Planned commit {commit[:12]} without merging {base.name}: {reason}.", base)
+        return _plan_commit(workspace, commit, selection, removed_since=merge_base, warnings=[behind])
     # `_plan_merge` switches its workspace to the merge, and the fallback below needs the original one.
     merged = _plan_merge(open_workspace(), merge, base, selection)
     if _planned_environments(merged) == set(selection.names):
         return merged
     # Removing a unit that the base has started to use makes the merge invalid, and is still a removal. So fall back to
     # the commit itself, if that yields a plan for an environment that the merge could not plan.
-    behind = _behind(f"Planned commit {commit[:12]} without merging {base.name}: the merge has errors.", base)
-    errors = [each for each in merged.report.all_diagnostics if each.severity is Severity.ERROR]
-    unmerged = _plan_commit(workspace, commit, selection, since=merge_base, warnings=[*errors, behind])
+    behind = _behind_warning(f"Planned commit {commit[:12]} without merging {base.name}: the merge has errors.", base)
+    merge_errors = [each for each in merged.report.all_diagnostics if each.severity is Severity.ERROR]
+    unmerged = _plan_commit(workspace, commit, selection, removed_since=merge_base, warnings=[*merge_errors, behind])
     planned_only_without_merge = _planned_environments(unmerged) - _planned_environments(merged)
     return unmerged if planned_only_without_merge else merged
 
@@ -178,7 +180,7 @@ def _plan_against(open_workspace: _Open, commit: str, base: _Base | None, select
 def _plan_merge(workspace: Workspace, merge: str, base: _Base, selection: Selection) -> PushPlan:
     try:
         workspace.use_merge(merge)
-        return replace(_plan_commit(workspace, merge, selection, since=base.tip), merge=merge, base=base.name)
+        return replace(_plan_commit(workspace, merge, selection, removed_since=base.tip), merge=merge, base=base.name)
     except NylError as error:
         return _failed(error.diagnostics)
 
@@ -188,36 +190,39 @@ def _plan_commit(
     commit: str,
     selection: Selection,
     *,
-    since: str | None = None,
+    removed_since: str | None = None,
     warnings: Sequence[Diagnostic] = (),
 ) -> PushPlan:
     """Plan a commit as if it were already on the deployed branch.
 
-    With `since`, report only the units that were removed after that commit. The commits in between then count as one,
-    because a squash merge would drop a `deletionPolicy` that only an intermediate commit declares.
+    With `removed_since`, report only the units that were removed after that commit. The later commits then count as
+    one, because a squash merge would drop a `deletionPolicy` that only an intermediate commit declares.
     """
-    report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=Proposal(commit, base=since))))
-    # An environment may deploy another commit, such as a promoted one. Its section is not filtered.
-    sections = tuple(
-        _with_own_removals(workspace, section, since) if since and section.source == commit else section
-        for section in report.environments
-    )
-    removed = tuple(
-        f"{section.environment}/{entry.unit}"
-        for section in sections
+    proposal = Proposal(commit, base=removed_since)
+    report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=proposal)))
+    sections: list[EnvironmentReport] = []
+    for section in report.environments:
+        # An environment may deploy another commit, such as a promoted one. Its section is not filtered.
+        if removed_since and section.source == commit:
+            sections.append(_without_earlier_removals(workspace, section, removed_since))
+        else:
+            sections.append(section)
+    removed: list[str] = []
+    for section in sections:
         # No push changes a promoted commit.
-        if not workspace.worktree.environments[section.environment].source.promotion_path
-        for entry in section.leaving
-    )
-    return PushPlan(replace(report, environments=sections, diagnostics=(*report.diagnostics, *warnings)), removed)
+        is_promoted = workspace.worktree.environments[section.environment].source.promotion_path
+        if not is_promoted:
+            removed += (f"{section.environment}/{entry.unit}" for entry in section.leaving)
+    report = replace(report, environments=tuple(sections), diagnostics=(*report.diagnostics, *warnings))
+    return PushPlan(report, tuple(removed))
 
 
-def _with_own_removals(workspace: Workspace, section: EnvironmentReport, since: str) -> EnvironmentReport:
-    """Omit the leaving units that the environment did not own at `since`. Keep all if that commit is invalid."""
+def _without_earlier_removals(workspace: Workspace, section: EnvironmentReport, commit: str) -> EnvironmentReport:
+    """Omit the leaving units that the environment did not own at `commit`. Keep all if that commit is invalid."""
     if not section.leaving:
         return section
     try:
-        project = workspace.project_at(since)
+        project = workspace.project_at(commit)
         environment = project.environments.get(section.environment)
         if environment is None:
             return section
@@ -241,7 +246,7 @@ def _planned_environments(planned: PushPlan) -> set[str]:
     return {section.environment for section in planned.report.environments if section.source}
 
 
-def _behind(message: str, base: _Base) -> Diagnostic:
+def _behind_warning(message: str, base: _Base) -> Diagnostic:
     fix = f"fetch {base.name}, then merge it or rebase onto it"
     return Diagnostic(Code.CHECKOUT_BEHIND, message, fix, Severity.WARNING)
 

@@ -63,10 +63,10 @@ def reconcile(
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
     options = _environment_options(invocation, request, identity, lookup)
     with closing(invocation.sources), invocation.open_slots():
-        sections = _option_errors(invocation, request, options)
-        if not sections:
-            sections = _Reconciler(invocation, options, on_lease).run_all(request)
-    return Report(ReportKind.RECONCILE, sections)
+        reports = _option_errors(invocation, request, options)
+        if not reports:
+            reports = _Reconciler(invocation, options, on_lease).run_all(request)
+    return Report(ReportKind.RECONCILE, reports)
 
 
 def _environment_options(
@@ -75,7 +75,7 @@ def _environment_options(
     """Split --unit, --plan, --shown and --approve by environment. Raises NylError if one of them is invalid."""
     workspace = invocation.workspace
     order = invocation.order
-    named = units_by_environment(request.units, order) or {}
+    selected_units = units_by_environment(request.units, order) or {}
     plans = {}
     if request.plan:
         plans = read_plan_file(request.plan, project_digest(workspace), order)
@@ -90,11 +90,11 @@ def _environment_options(
     copied_by_ci = workspace.environ.get(COPIED_DIGESTS, "")
     approvals = approvals_by_environment(choice.units, order, everything=choice.everything, copied=copied_by_ci)
     for name in order:
-        check_named(name, approvals[name], named.get(name))
+        check_named(name, approvals[name], selected_units.get(name))
     approvers = find_approvers(workspace, identity, choice, approvals, lookup)
     return {
         name: reconcile_run.EnvironmentOptions(
-            only=named.get(name),
+            only=selected_units.get(name),
             approvals=approvals[name],
             approver=approvers.get(name),
             plan=plans.get(name),
@@ -118,8 +118,8 @@ def _option_errors(
 class _Reconciler:
     """Runs the environments of one invocation in sequence, producers first.
 
-    To save a round trip, the push that releases one lease also takes the next. A run therefore calls `_next_lease`
-    just before it ends, which prepares the following run.
+    To save a round trip, the push that releases one lease also takes the next. A run therefore calls
+    `_prepare_next_run` just before it ends.
     """
 
     def __init__(
@@ -132,35 +132,35 @@ class _Reconciler:
         self._options = options
         self._on_lease = on_lease
         self._handover = Handover()
-        """Shared by all runs. The one that releases its lease calls `prepare_next`, which is set to `_next_lease`."""
-        self._preceding: dict[str, UpstreamOutcome] = {}
+        """Shared by all runs. It releases a run's lease, and first calls the function in `prepare_next`."""
+        self._outcomes: dict[str, UpstreamOutcome] = {}
         """Which units of each finished environment block their consumers. A prepared run sees later updates too."""
         self._completed: dict[str, EnvironmentReport] = {}
         """The reports of the runs that recorded their results."""
         self._running: reconcile_run.ReconcileRun | None = None
-        """The run in progress, whose results `_next_lease` reads."""
-        self._upcoming: reconcile_run.ReconcileRun | NylError | None = None
-        """The next environment's run, or the error from preparing it, if `_next_lease` has prepared it."""
+        """The run in progress, whose results `_prepare_next_run` reads."""
+        self._next_run: reconcile_run.ReconcileRun | NylError | None = None
+        """The next environment's run, or the error from preparing it, if `_prepare_next_run` has prepared it."""
 
     def run_all(self, request: ReconcileRequest) -> tuple[EnvironmentReport, ...]:
         """Reconcile every environment. A second pass finishes the teardowns that waited for another environment."""
         order = self._invocation.order
         if len(order) == 1:
             return (self.run(order[0], request),)
-        sections = {}
+        reports = {}
         # The first pass omits --allow-dependents, which would tear down a producer before its consumers have run.
         first_request = first_pass(request)
         try:
             for name, following in zip_longest(order, order[1:]):
                 self._handover.prepare_next = None
                 if following:
-                    self._handover.prepare_next = partial(self._next_lease, name, following, first_request)
-                sections[name] = self.run(name, first_request)
+                    self._handover.prepare_next = partial(self._prepare_next_run, name, following, first_request)
+                reports[name] = self.run(name, first_request)
         finally:
             # A lease that was taken for a run that never started would block others until it expires.
             self._handover.withdraw()
-        sections |= finish_teardowns(self._invocation.states, request, self._completed, self.run)
-        return tuple(sections.values())
+        reports |= finish_teardowns(self._invocation.states, request, self._completed, self.run)
+        return tuple(reports.values())
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
@@ -168,10 +168,10 @@ class _Reconciler:
         try:
             if is_teardown_pass:
                 # This pass executes no units, so it must not switch to a newly promoted version.
-                run, report = self._attempt(name, request)
+                run, report = self._run_once(name, request)
             else:
                 # If another version was promoted before the run got its lease, this tries again with that version.
-                run, report = self._invocation.with_latest_promotion(name, partial(self._attempt, name, request))
+                run, report = self._invocation.with_latest_promotion(name, partial(self._run_once, name, request))
         except UnconfirmedPause as error:
             self._record_failure(name, error)
             return replace(EnvironmentReport.failed(name, error), source=error.commit, pause=error.pause)
@@ -185,15 +185,15 @@ class _Reconciler:
         self._record_results(name, run)
         return report
 
-    def _attempt(self, name: str, request: ReconcileRequest) -> tuple[reconcile_run.ReconcileRun, EnvironmentReport]:
-        """Run an environment once. If `_upcoming` is set, the previous run has prepared it for this environment."""
-        upcoming = self._upcoming
-        self._upcoming = None
+    def _run_once(self, name: str, request: ReconcileRequest) -> tuple[reconcile_run.ReconcileRun, EnvironmentReport]:
+        """Run an environment once. If `_next_run` is set, the previous run has prepared it for this environment."""
+        prepared_run = self._next_run
+        self._next_run = None
         if self._invocation.workspace.cancelled():
             raise cancelled_before_start_error(name)
-        if isinstance(upcoming, NylError):
-            raise upcoming
-        run = upcoming or self._prepare(name, request)
+        if isinstance(prepared_run, NylError):
+            raise prepared_run
+        run = prepared_run or self._prepare(name, request)
         self._running = run
         # A single environment skips `idle_report`. Resolving twice would slow every change, and save two round trips
         # at most.
@@ -215,17 +215,17 @@ class _Reconciler:
             request,
             prepared,
             options,
-            self._preceding,
+            self._outcomes,
             handover=self._handover,
             on_lease=self._on_lease,
         )
 
     def _record_failure(self, name: str, error: NylError) -> None:
         """Block the consumers of a failed environment."""
-        self._preceding[name] = UpstreamOutcome.failed(name, error)
+        self._outcomes[name] = UpstreamOutcome.failed(name, error)
         # The next run's `idle_report` assumed that this run succeeds, so it could call a blocked consumer current.
-        if isinstance(self._upcoming, reconcile_run.ReconcileRun) and self._upcoming.idle_report:
-            self._upcoming = None
+        if isinstance(self._next_run, reconcile_run.ReconcileRun) and self._next_run.idle_report:
+            self._next_run = None
 
     def _record_results(self, name: str, run: reconcile_run.ReconcileRun) -> None:
         """Block the consumers of the units that a run left without a usable receipt."""
@@ -236,24 +236,25 @@ class _Reconciler:
                 continue
             separator = ": " if row.detail else ""
             reasons[row.unit] = Sentence(f"{name}/{row.unit} is {row.verdict}", separator, row.detail)
-        self._preceding[name] = UpstreamOutcome(reasons)
+        self._outcomes[name] = UpstreamOutcome(reasons)
 
     def _states_to_fetch_along(self, name: str) -> frozenset[str]:
         """Return the later environments and their producers, whose states show which of them have work."""
         order = self._invocation.order
         position = order.index(name)
-        previous = order[:position][-2:]
+        previous_two = order[:position][-2:]
         # When every environment changes or fails, reading all of them for each one would take quadratic time.
-        if len(previous) == 2 and all(map(self._changed_or_failed, previous)):
+        if len(previous_two) == 2 and all(map(self._changed_or_failed, previous_two)):
             return frozenset()
-        companions = set()
+        names = set()
         for later in order[position + 1 :]:
-            companions.add(later)
-            companions.update(self._producers.get(later, ()))
-        return frozenset(companions)
+            names.add(later)
+            names.update(self._producers.get(later, ()))
+        return frozenset(names)
 
     def _changed_or_failed(self, name: str) -> bool:
-        return name not in self._completed or bool(self._completed[name].written)
+        has_failed = name not in self._completed
+        return has_failed or bool(self._completed[name].written)
 
     @cached_property
     def _producers(self) -> dict[str, frozenset[str]]:
@@ -261,7 +262,7 @@ class _Reconciler:
         rendered = self._invocation.rendered
         return {name: environments_needed(workspace, environment) for name, environment in rendered.items()}
 
-    def _next_lease(self, current: str, following: str, request: ReconcileRequest) -> LeasePush | None:
+    def _prepare_next_run(self, current: str, following: str, request: ReconcileRequest) -> LeasePush | None:
         """Prepare the following environment once the current one's work is recorded. Return the push for its lease."""
         rendered = self._invocation.rendered
         if following not in rendered or self._invocation.workspace.cancelled():
@@ -272,14 +273,14 @@ class _Reconciler:
         assert self._running is not None
         self._record_results(current, self._running)
         try:
-            upcoming = self._prepare(following, request)
-            self._upcoming = upcoming
-            if upcoming.idle_report is not None:
+            next_run = self._prepare(following, request)
+            self._next_run = next_run
+            if next_run.idle_report is not None:
                 return None
-            return upcoming.early_lease()
+            return next_run.early_lease()
         except NylError as error:
             # The error belongs in the following environment's report, and must not fail the current run.
-            self._upcoming = error
+            self._next_run = error
             return None
 
 
