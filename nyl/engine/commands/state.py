@@ -168,12 +168,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     Raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED first, because an operator must review a dead run's uncertain units.
     The errors of `_check_deletable` also precede the first teardown.
     """
-    with for_deletion(operation.environment, "delete its state"):
-        identity = commit_identity(workspace, operation.author)
-        store = state_of(workspace, operation.environment)
-    # Both calls are only checks. The first rejects a preview, and the second a dead run that is not imported yet.
-    declared_environment(workspace, operation.environment)
-    imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
+    _check_before_decommission(workspace, operation)
     request = TeardownRequest(
         operation.environment,
         everything=True,
@@ -181,20 +176,20 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         author=operation.author,
         wait_lease=operation.wait_lease,
     )
-    section = tear_down_environment(workspace, request, precondition=_check_deletable)
-    if section.exit is not Exit.OK:
-        return _incomplete_deletion(operation, section)
+    teardown = tear_down_environment(workspace, request, precondition=_check_deletable)
+    if teardown.exit is not Exit.OK:
+        return _incomplete_deletion(operation, teardown)
     try:
         report = delete_state(workspace, operation)
     except NylError as error:
         # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
-        diagnostics = (*section.diagnostics, *error.diagnostics)
-        return _incomplete_deletion(operation, replace(section, diagnostics=diagnostics))
+        diagnostics = (*teardown.diagnostics, *error.diagnostics)
+        return _incomplete_deletion(operation, replace(teardown, diagnostics=diagnostics))
     # An earlier attempt leaves holds on the units that it tore down. Those were deleted with the state, so omit their
     # warnings.
-    warnings = (each for each in section.diagnostics if each.code is not Code.UNIT_HELD)
-    ended = replace(report.environments[0], diagnostics=(*warnings, *report.environments[0].diagnostics))
-    return replace(report, environments=(ended,))
+    warnings = (each for each in teardown.diagnostics if each.code is not Code.UNIT_HELD)
+    deletion = report.environments[0]
+    return replace(report, environments=(replace(deletion, diagnostics=(*warnings, *deletion.diagnostics)),))
 
 
 def recorded_state(workspace: Workspace, name: str, revision: str | None) -> tuple[StateStore, StateSnapshot]:
@@ -206,15 +201,7 @@ def recorded_state(workspace: Workspace, name: str, revision: str | None) -> tup
 def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
     """Return the change that removes units. Raises NYL-UNIT-UNKNOWN and NYL-STATE-IN-USE."""
     for unit in units:
-        document = snapshot.desired.get(unit)
-        if document is None:
-            raise no_such_unit(snapshot.environment, unit, snapshot.desired)
-        obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None)
-        # An active unit can be forgotten after all if it cannot have resources, as after a failure before any effect.
-        is_active = document.lifecycle is LifecycleState.ACTIVE and document.unit.uid is not None
-        is_active_without_resources = is_active and not may_exist(document, snapshot.observed.get(unit))
-        if obstacle is not None and not is_active_without_resources:
-            raise _unit_in_use(snapshot.environment, unit, *obstacle)
+        _check_forgettable(snapshot, unit)
     deleted = dict.fromkeys(units)  # in a transition, None deletes a document
     results = {unit: {"result": "forgotten", "uid": snapshot.desired[unit].unit.uid} for unit in units}
     with_resources = [unit for unit in units if may_exist(snapshot.desired[unit], snapshot.observed.get(unit))]
@@ -263,7 +250,7 @@ def _init_report(name: str, store: StateStore, record: StateRecord) -> Report:
     earlier_runs = [run for run, ref in run_refs.items() if ref.record.location == location]
     section = EnvironmentReport(
         name,
-        diagnostics=tuple(started_over(store.refs, run) for run in earlier_runs[:1]),
+        diagnostics=(started_over(store.refs, earlier_runs[0]),) if earlier_runs else (),
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
         written=frozenset({"desired", "observed"}),
@@ -305,15 +292,19 @@ def _without_claims(snapshot: StateSnapshot, units: Sequence[str]) -> StateChang
     for unit in units:
         if unit not in snapshot.desired:
             raise no_such_unit(snapshot.environment, unit, snapshot.desired)
-    return StateChange(
-        DraftTransition(
-            desired={unit: replace(snapshot.desired[unit], claims={}) for unit in units},
-            observed={unit: replace(snapshot.observed[unit], claims={}) for unit in units if unit in snapshot.observed},
-            summary={"units": {unit: {"result": "claims-forgotten"} for unit in units}},
-        ),
-        count=f"{len(units)} claims-forgotten",
-        details={"claimsForgotten": list(units)},
-    )
+    desired = {unit: replace(snapshot.desired[unit], claims={}) for unit in units}
+    observed = {unit: replace(snapshot.observed[unit], claims={}) for unit in units if unit in snapshot.observed}
+    results = {unit: {"result": "claims-forgotten"} for unit in units}
+    transition = DraftTransition(desired=desired, observed=observed, summary={"units": results})
+    return StateChange(transition, count=f"{len(units)} claims-forgotten", details={"claimsForgotten": list(units)})
+
+
+def _check_before_decommission(workspace: Workspace, operation: StateOperation) -> None:
+    with for_deletion(operation.environment, "delete its state"):
+        identity = commit_identity(workspace, operation.author)
+        store = state_of(workspace, operation.environment)
+    declared_environment(workspace, operation.environment)
+    imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
 
 
 def _check_deletable(teardowns: Teardowns) -> None:
@@ -324,7 +315,7 @@ def _check_deletable(teardowns: Teardowns) -> None:
     problems = Problems()
     for unit, document in sorted(recorded.items()):
         # `nyl teardown --all` holds the units that it has torn down, and those have no incarnation.
-        if document.unit.uid is not None and ledger.is_held(unit):
+        if _has_incarnation(document) and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
     # A retained unit stays in the state so that its producers, `decision.others`, are not torn down.
     for unit, decision in teardowns.decide().items():
@@ -364,9 +355,9 @@ def _incomplete_deletion(operation: StateOperation, section: EnvironmentReport) 
 
 def _deletion_change(snapshot: StateSnapshot) -> StateChange:
     """Return the change that deletes a state. Raises NYL-STATE-IN-USE if an incarnation remains."""
-    left = sorted(name for name, document in snapshot.desired.items() if document.unit.uid is not None)
-    if left:
-        raise _in_use(snapshot, left)
+    remaining = sorted(name for name, document in snapshot.desired.items() if _has_incarnation(document))
+    if remaining:
+        raise _state_in_use(snapshot, remaining)
     dropped = sorted(snapshot.desired)
     return StateChange(
         DraftTransition(
@@ -378,25 +369,36 @@ def _deletion_change(snapshot: StateSnapshot) -> StateChange:
     )
 
 
-def _in_use(snapshot: StateSnapshot, left: list[str]) -> NylError:
+def _state_in_use(snapshot: StateSnapshot, units: list[str]) -> NylError:
     environment = snapshot.environment
-    tombstones = [name for name in left if snapshot.desired[name].lifecycle is LifecycleState.RETAINED]
-    shown = ", ".join(left[:_MAX_LISTED]) + (f" and {len(left) - _MAX_LISTED} more" if len(left) > _MAX_LISTED else "")
-    drop = [
-        Sentence(f", or drop the tombstone {name} with ", command("state forget", environment, unit=name))
-        for name in tombstones
-    ]
-    return NylError(
-        Code.STATE_IN_USE,
-        f"The state of {environment} still has {counted(len(left), 'unit')}: {shown}.",
-        Sentence(
-            "run ",
-            command("teardown", environment, all=True),
-            f" first, or use `nyl state delete -e {environment} --teardown`",
-            *drop[:1],
-        ),
-        environment=environment,
-    )
+    shown = ", ".join(units[:_MAX_LISTED])
+    if len(units) > _MAX_LISTED:
+        shown += f" and {len(units) - _MAX_LISTED} more"
+    message = f"The state of {environment} still has {counted(len(units), 'unit')}: {shown}."
+    teardown = command("teardown", environment, all=True)
+    fix_parts: list[object] = ["run ", teardown, f" first, or use `nyl state delete -e {environment} --teardown`"]
+    tombstones = [name for name in units if snapshot.desired[name].lifecycle is LifecycleState.RETAINED]
+    if tombstones:
+        forget_first = command("state forget", environment, unit=tombstones[0])
+        fix_parts.append(Sentence(f", or drop the tombstone {tombstones[0]} with ", forget_first))
+    return NylError(Code.STATE_IN_USE, message, Sentence(*fix_parts), environment=environment)
+
+
+def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
+    document = snapshot.desired.get(unit)
+    if document is None:
+        raise no_such_unit(snapshot.environment, unit, snapshot.desired)
+    is_active = document.lifecycle is LifecycleState.ACTIVE and _has_incarnation(document)
+    if is_active and not may_exist(document, snapshot.observed.get(unit)):
+        return
+    obstacle = _forget_obstacle(document, is_preview=snapshot.record.preview is not None)
+    if obstacle is not None:
+        problem, fix = obstacle
+        raise _unit_in_use(snapshot.environment, unit, problem, fix)
+
+
+def _has_incarnation(document: DesiredUnit) -> bool:
+    return document.unit.uid is not None
 
 
 def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tuple[str, str] | None:

@@ -4,7 +4,7 @@ For example, someone resizes a database manually. The driver of `db` *checks* th
 the difference. The unit's *finding* is then `drifted`, rather than `clean`, `unverified` or `error`. It is the
 `verdict` of the unit's report, and is stored as an *observation*, from which a reconcile knows to repair the unit.
 
-`verify` runs `_Verification.report` for each environment. The checks run without the lease, and `_write` takes it if
+`verify` runs `_Verifier.report` for each environment. The checks run without the lease, and `_write` takes it if
 their findings differ from the stored ones. `verify_reports.py` builds the observations and the messages.
 
 A `Job` is a generator that waits for its checks with `yield from`, so that other environments can proceed meanwhile.
@@ -82,7 +82,7 @@ class _Results(Struct, frozen=True):
     diagnostics: tuple[Diagnostic, ...]
     attestations: tuple[AttestationReport, ...] = ()
     """The environment's attestations."""
-    unconfirmed: Mapping[str, str] = {}
+    unconfirmed_drift: Mapping[str, str] = {}
     """The recorded drift of the units that could not be checked."""
 
     def with_state(self, snapshot: StateSnapshot) -> "_Results":
@@ -90,17 +90,11 @@ class _Results(Struct, frozen=True):
 
         A unit that could not be checked also keeps its `failed_checks`, the health checks that failed earlier.
         """
-        # `after` is never written, so its observations need no run ID.
-        observed = {check.unit: found for check in self.checks if (found := to_observations(check, run=""))}
-        after = replace(
-            snapshot,
-            observations={**snapshot.observations, **observed},
-            attestations={**snapshot.attestations, **changed_attestations(self.checks, snapshot)},
-        )
+        after = _state_after(self.checks, snapshot)
         rows = (with_recorded_checks(row, snapshot) for row in self.units)
         units = tuple(replace(row, attestations=unit_attestation_reports(after, row.unit)) for row in rows)
-        unconfirmed = unconfirmed_drift(units, snapshot)
-        return replace(self, units=units, attestations=environment_attestation_reports(after), unconfirmed=unconfirmed)
+        drift = unconfirmed_drift(units, snapshot)
+        return replace(self, units=units, attestations=environment_attestation_reports(after), unconfirmed_drift=drift)
 
 
 def verify(workspace: Workspace, request: VerifyRequest) -> Report:
@@ -119,7 +113,8 @@ def verify(workspace: Workspace, request: VerifyRequest) -> Report:
         try:
             store = invocation.states.store(declared)
             transaction = Transaction(workspace, store, _OPERATION, identity, request.wait_lease)
-            return (yield from _Verification(invocation, transaction, repair, named[name] if named else None).report())
+            verifier = _Verifier(invocation, transaction, repair, only=named[name] if named else None)
+            return (yield from verifier.report())
         except NylError as error:
             return EnvironmentReport.failed(name, error)
 
@@ -127,7 +122,7 @@ def verify(workspace: Workspace, request: VerifyRequest) -> Report:
         return Report(ReportKind.VERIFY, invocation.interleave({name: section(name) for name in invocation.order}))
 
 
-class _Verification:
+class _Verifier:
     def __init__(
         self, invocation: Invocation, transaction: Transaction, repair: DriftRepair, only: frozenset[str] | None
     ) -> None:
@@ -149,7 +144,8 @@ class _Verification:
         """
         take_lease = partial(self._transaction.take, progress=None)
         snapshot = imported_state(self._store, self._workspace.clock.now(), take_lease)
-        results = (yield from self._check_units(snapshot)).with_state(snapshot)
+        results = yield from self._check_units(snapshot)
+        results = results.with_state(snapshot)
         if self._workspace.cancelled():
             raise _cancelled(self._name)
         write_errors: tuple[Diagnostic, ...] = ()
@@ -168,12 +164,12 @@ class _Verification:
             self._name,
             results.units,
             run=self._run,
-            source=_source(snapshot) or None,
+            source=_deployed_commit(snapshot) or None,
             desired=snapshot.desired_commit,
             observed=landed.observed or snapshot.observed_commit,
             written=written,
             diagnostics=tuple(diagnostics),
-            exit_hints=(Exit.FAILED,) if results.unconfirmed else (),
+            exit_hints=(Exit.FAILED,) if results.unconfirmed_drift else (),
             attestations=results.attestations,
             redeploy=redeploy_command(environment, snapshot),
             hotfix=kept_hotfix(environment, snapshot.override),
@@ -182,28 +178,31 @@ class _Verification:
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
         reports = self._undeployed(snapshot)
-        wanted = []
+        verifiable = []
         for name, document in sorted(snapshot.desired.items()):
             if self._only is not None and name not in self._only:
                 continue
             driver = self._workspace.recorded_driver(document.unit)
             # Include a unit whose driver is missing, so that reading it reports the error.
-            supported = driver is None or Capability.VERIFY in driver.capabilities(document.resolved_spec)
-            reason = why_unverified(document, snapshot.observed.get(name), can_verify=supported)
+            can_verify = driver is None or Capability.VERIFY in driver.capabilities(document.resolved_spec)
+            reason = why_unverified(document, snapshot.observed.get(name), can_verify=can_verify)
             if reason is None:
-                wanted.append(document)
+                verifiable.append(document)
             else:
                 reports[name] = UnitReport(name, document.unit.kind, Finding.UNVERIFIED, detail=reason)
-        units = self._recorded.read(wanted)
-        errors = {name: error for name, error in units.items() if isinstance(error, NylError)}
-        read = {name: unit for name, unit in units.items() if isinstance(unit, RecordedUnit)}
-        for name, error in errors.items():
+
+        units_or_errors = self._recorded.read(verifiable)
+        load_errors = {name: error for name, error in units_or_errors.items() if isinstance(error, NylError)}
+        loaded = {name: unit for name, unit in units_or_errors.items() if isinstance(unit, RecordedUnit)}
+        for name, error in load_errors.items():
             document = snapshot.desired[name]
             reports[name] = UnitReport(name, document.unit.kind, Finding.ERROR, detail=error.diagnostic.message)
-        checks, warnings = yield from self._call_drivers(read, snapshot)
+
+        checks, warnings = yield from self._call_drivers(loaded, snapshot)
         reports |= {check.unit: check.report for check in checks}
-        diagnostics = tuple(diagnostic for error in errors.values() for diagnostic in error.diagnostics)
-        return _Results(tuple(reports[name] for name in sorted(reports)), checks, read, (*warnings, *diagnostics))
+        rows = tuple(reports[name] for name in sorted(reports))
+        errors = tuple(diagnostic for error in load_errors.values() for diagnostic in error.diagnostics)
+        return _Results(rows, checks, recorded=loaded, diagnostics=(*warnings, *errors))
 
     def _undeployed(self, snapshot: StateSnapshot) -> dict[str, UnitReport]:
         """Report the named units that are declared but have no state. Raises NYL-UNIT-UNKNOWN for other names."""
@@ -217,19 +216,19 @@ class _Verification:
         }
 
     def _call_drivers(
-        self, read: Mapping[str, RecordedUnit], snapshot: StateSnapshot
+        self, units: Mapping[str, RecordedUnit], snapshot: StateSnapshot
     ) -> Job[tuple[tuple[ReceiptVerification, ...], tuple[Diagnostic, ...]]]:
         """Check the units in parallel. Return the checks, and the executor's warnings."""
-        if not read:
+        if not units:
             return (), ()
-        receipts = {name: self._receipt(snapshot, name) for name in read}
+        receipts = {name: self._receipt_facts(snapshot, name) for name in units}
         with open_executor(self._invocation, self._recorded) as executor:
-            outcomes = yield from _verify_each(executor, read, receipts)
+            outcomes = yield from _verify_each(executor, units, receipts)
             # A newer nyl can give a unit other file contents than those that it was deployed with. That must not cause
             # a repair, so drift counts only if it also occurs with the old files.
-            to_repeat = _drifted_with_old_checkouts(read, outcomes, snapshot)
-            repeated = yield from _verify_each(replace(executor, warnings=[]), to_repeat, receipts)
-        for name, outcome in repeated.items():
+            with_old_files = _drifted_with_old_checkouts(units, outcomes, snapshot)
+            outcomes_with_old_files = yield from _verify_each(replace(executor, warnings=[]), with_old_files, receipts)
+        for name, outcome in outcomes_with_old_files.items():
             if isinstance(outcome, Verified) and not outcome.drifted:
                 outcomes[name] = outcome
                 executor.warnings.append(checkout_warning(self._name, name, "The unit's next plan has changes"))
@@ -238,9 +237,9 @@ class _Verification:
         for name, outcome in outcomes.items():
             receipt = snapshot.observed[name].receipt
             assert receipt is not None
-            document = read[name].document
+            document = units[name].document
             upstream = upstream_runs(snapshot, name) if declared_names(document.spec) else {}
-            is_withheld = self._needs_withheld_credentials(read[name], outcome)
+            is_withheld = self._needs_withheld_credentials(units[name], outcome)
             checks.append(ReceiptVerification(document, receipt, outcome, now, upstream, is_withheld))
         return tuple(checks), tuple(executor.warnings)
 
@@ -260,12 +259,12 @@ class _Verification:
         missing_but_not_withheld = missing_credentials(spec, environ, keys, has_env_secrets=has_env_secrets)
         return not missing_but_not_withheld
 
-    def _receipt(self, snapshot: StateSnapshot, name: str) -> ReceiptFacts:
+    def _receipt_facts(self, snapshot: StateSnapshot, name: str) -> ReceiptFacts:
         observed = snapshot.observed[name]
-        artifact = stored_artifact(self._store)
+        read_artifact = stored_artifact(self._store)
         receipt = observed.receipt
         assert receipt is not None
-        artifacts = {key: artifact(snapshot, name, key) for key in receipt.artifacts}
+        artifacts = {key: read_artifact(snapshot, name, key) for key in receipt.artifacts}
         # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have one that its spec does not allow.
         allows_empty = predates_empty_secret_check(snapshot.desired[name], observed)
         return ReceiptFacts(
@@ -307,7 +306,7 @@ class _Verification:
             _OPERATION,
             self._name,
             self._run,
-            _source(session.snapshot),
+            _deployed_commit(session.snapshot),
             runner_name(self._workspace.environ),
             self._workspace.clock.now(),
         )
@@ -332,8 +331,8 @@ class _Verification:
                 diagnostics.append(verify_failed(self._name, row.unit, row.detail))
             elif row.unit in withheld:
                 diagnostics.append(verify_withheld(self._name, row.unit, row.detail))
-            if row.unit in results.unconfirmed:
-                diagnostics.append(unconfirmed_drift_warning(self._name, row, results.unconfirmed[row.unit]))
+            if row.unit in results.unconfirmed_drift:
+                diagnostics.append(unconfirmed_drift_warning(self._name, row, results.unconfirmed_drift[row.unit]))
             diagnostics += failed_check_warnings(self._name, row)
         verified = {(check.unit, name) for check in results.checks for name in check.attestations}
         return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, verified))
@@ -349,6 +348,15 @@ class _Verification:
             repaired=repair_of(observed) is not None,
             has_plan=recorded.unit.reports_digest,
         )
+
+
+def _state_after(checks: tuple[ReceiptVerification, ...], snapshot: StateSnapshot) -> StateSnapshot:
+    new_observations = {check.unit: found for check in checks if (found := to_observations(check, run=""))}
+    return replace(
+        snapshot,
+        observations={**snapshot.observations, **new_observations},
+        attestations={**snapshot.attestations, **changed_attestations(checks, snapshot)},
+    )
 
 
 def _verify_each(
@@ -388,7 +396,7 @@ def _cancelled(environment: str) -> NylError:
     )
 
 
-def _source(snapshot: StateSnapshot) -> str:
+def _deployed_commit(snapshot: StateSnapshot) -> str:
     """Return the commit at which the recorded documents were last resolved."""
     record = snapshot.environment_record
     return record.source_commit if record else ""

@@ -44,7 +44,7 @@ from nyl.state.model.documents import (
 from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 
-_COUNTED = (Finding.DRIFTED, Finding.ERROR)
+_COUNTED_IN_HEADLINE = (Finding.DRIFTED, Finding.ERROR)
 NOT_DEPLOYED = phrased("it has no receipt", for_people="it is not deployed yet")
 _DEPLOYED = (LifecycleState.ACTIVE, LifecycleState.HELD)
 _UNCHECKED = (Finding.UNVERIFIED, Finding.ERROR)
@@ -159,8 +159,8 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
         return Observation(unit, kind, status, run, look.at, look.receipt.execution_key, detail, data)
 
     status = DRIFTED if outcome.drifted else CLEAN
-    checks = {_FAILED_CHECKS: sorted(outcome.failed_checks)} if outcome.failed_checks else {}
-    found = {ObservationType.DRIFT: observation(ObservationType.DRIFT, status, outcome.detail, checks)}
+    drift_data = {_FAILED_CHECKS: sorted(outcome.failed_checks)} if outcome.failed_checks else {}
+    found = {ObservationType.DRIFT: observation(ObservationType.DRIFT, status, outcome.detail, drift_data)}
     if outcome.health is not None:
         found[ObservationType.HEALTH] = observation(ObservationType.HEALTH, outcome.health, "", {})
     # `changed_attestations` stores declared attestations. If the unit declares none, the data is only for display.
@@ -189,15 +189,15 @@ def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateS
     """Return the attestations of the units that reported a new result or revoked a pass."""
     changed = {}
     for check in checks:
-        subject = Subject(check.document.unit.uid, check.receipt.execution_key, check.receipt.run)
-        results = driver_results(check.attestations, check.at)
+        verified_receipt = Subject(check.document.unit.uid, check.receipt.execution_key, check.receipt.run)
+        reported = driver_results(check.attestations, check.at)
         # This is None unless the stored attestations describe the verified receipt.
-        stored = document_for(snapshot.attestations.get(check.unit), subject)
-        unrevoked = _without_passes(stored, check.revoked) if stored else None
+        stored = document_for(snapshot.attestations.get(check.unit), verified_receipt)
+        after_revocations = _without_passes(stored, check.revoked) if stored else None
         # `merge_results` returns None if the results add nothing.
-        document = merge_results(unrevoked, subject, results) or unrevoked
-        if document is not None and document != stored:
-            changed[check.unit] = document
+        updated = merge_results(after_revocations, verified_receipt, reported) or after_revocations
+        if updated is not None and updated != stored:
+            changed[check.unit] = updated
     return changed
 
 
@@ -219,17 +219,17 @@ def discard_outdated_results(
     """
     valid = tuple(look for look in looks if _is_still_valid(look, snapshot))
     outdated = {look.unit for look in looks} - {look.unit for look in valid}
-    changed = phrased(
+    why_outdated = phrased(
         "its receipt or a dependency's changed while it was verified",
         for_people="it or a dependency changed during the check",
     )
-    reports = tuple(
-        replace(report, verdict=Finding.UNVERIFIED, detail=changed, health=None, failed_checks={})
-        if report.unit in outdated
-        else report
-        for report in units
-    )
-    return reports, valid
+    rows: list[UnitReport] = []
+    for row in units:
+        if row.unit in outdated:
+            rows.append(replace(row, verdict=Finding.UNVERIFIED, detail=why_outdated, health=None, failed_checks={}))
+        else:
+            rows.append(row)
+    return tuple(rows), valid
 
 
 def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
@@ -249,12 +249,12 @@ def with_recorded_checks(row: UnitReport, snapshot: StateSnapshot) -> UnitReport
 
 def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnostic]:
     """Build NYL-VERIFY-CHECK for each message of a unit's failed checks."""
-    suffix = " in an earlier verification, and could not run again" if row.verdict in _UNCHECKED else ""
+    default_ending = " in an earlier verification, and could not run again" if row.verdict in _UNCHECKED else ""
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(row.failed_checks.items()):
         endings = [f": {' '.join(text.split())}" for text in texts]
         if not endings:  # for example, `with_recorded_checks` has only the names
-            endings = [suffix]
+            endings = [default_ending]
         for ending in endings:
             message = f"`{name}` of unit {row.unit} failed{ending}"
             yield Diagnostic(Code.VERIFY_CHECK, message, fix, Severity.WARNING, environment, row.unit)
@@ -276,16 +276,16 @@ def unconfirmed_drift_warning(environment: str, row: UnitReport, drift: str) -> 
 
 def verify_headline(environment: str, units: Sequence[UnitReport]) -> str:
     """Format a headline such as `nyl: verify dev (1 drifted)`."""
-    counts = Counter(report.verdict for report in units)
-    totals = ", ".join(f"{counts[finding]} {finding}" for finding in _COUNTED if counts[finding])
+    counts = Counter(row.verdict for row in units)
+    totals = ", ".join(f"{counts[finding]} {finding}" for finding in _COUNTED_IN_HEADLINE if counts[finding])
     return f"nyl: verify {environment}" + (f" ({totals})" if totals else "")
 
 
 def verify_summary(units: Sequence[UnitReport]) -> dict[str, object]:
     """Build the transition summary of the verified units."""
-    by_name = sorted(units, key=lambda report: report.unit)
-    checked = [report for report in by_name if report.verdict is not Finding.UNVERIFIED]
-    return {"units": {report.unit: _summary_entry(report) for report in checked}}
+    by_name = sorted(units, key=lambda row: row.unit)
+    checked = [row for row in by_name if row.verdict is not Finding.UNVERIFIED]
+    return {"units": {row.unit: _summary_entry(row) for row in checked}}
 
 
 def verify_drift_warning(drifted: DriftedUnit) -> Diagnostic:
@@ -348,16 +348,16 @@ def _is_still_valid(look: ReceiptVerification, snapshot: StateSnapshot) -> bool:
     return all(look.upstream.get(address) == run for address, run in latest_runs.items())
 
 
-def _summary_entry(report: UnitReport) -> dict[str, object]:
-    entry: dict[str, object] = {"finding": str(report.verdict)}
-    if report.detail:
-        entry["detail"] = str(report.detail)
-    if report.failed_checks:
-        entry[_FAILED_CHECKS] = sorted(report.failed_checks)
-    if report.health:
-        entry["health"] = report.health
-    if report.attestations:
-        entry["attestations"] = {each.name: each.status.value for each in report.attestations}
+def _summary_entry(row: UnitReport) -> dict[str, object]:
+    entry: dict[str, object] = {"finding": str(row.verdict)}
+    if row.detail:
+        entry["detail"] = str(row.detail)
+    if row.failed_checks:
+        entry[_FAILED_CHECKS] = sorted(row.failed_checks)
+    if row.health:
+        entry["health"] = row.health
+    if row.attestations:
+        entry["attestations"] = {each.name: each.status.value for each in row.attestations}
     return entry
 
 
@@ -407,13 +407,13 @@ def _drift_fix(drifted: DriftedUnit) -> str:
         resume = command("resume", environment, unit=unit)
         return Sentence(_KEEP_CHANGE, " first; run ", resume, " to allow the repair")
     # The options that a reconcile needs in order to repair the unit. `execution_step` turns them into a command.
-    required = GrantedOptions(
+    required_options = GrantedOptions(
         approval=drifted.needs_approval,
         reapply=drifted.repair is DriftRepair.MANUAL and not drifted.repaired,
         has_plan=drifted.has_plan,
         inputs=drifted.document.execution_key,
     )
-    repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=required))
+    repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=required_options))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
     or_discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", repair_step)
     # Suggest no hold here: no unrelated commit repairs the unit, and a hold would stop the environments that CI deploys
