@@ -29,9 +29,9 @@ from nyl.state.store import StateStore
 def break_lease(
     workspace: Workspace, environment: str, reason: str, author: Identity | None, run: str | None = None
 ) -> Report:
-    """Break an environment's lease, so that its holder can no longer write state. That run must be imported next.
+    """Break an environment's lease, so that its holder can no longer write state. Import that run next.
 
-    This does not stop the holder's process. Pass its ID as `run` to avoid breaking the lease of a newer run.
+    This does not stop the holder's process. Pass the holder's run ID as `run` to avoid breaking a newer run's lease.
 
     Succeeds with a warning if the lease is free. Raises NYL-LEASE-UNBREAKABLE if it is already broken, or if `run` is
     given and is not its holder.
@@ -48,7 +48,8 @@ def break_lease(
 def show_lease(workspace: Workspace, environment: str) -> Report:
     """Report the lease, the run refs, and the breaks that no transition commit has recorded yet. Takes no lock.
 
-    `evidence` lists the imported runs that are kept because an uncertain unit may need one of their checkpoints.
+    A run that was already imported is listed under `evidence` if nyl keeps it for `nyl recover --accept`, because an
+    uncertain unit may need one of its checkpoints.
     """
     access = recorded_store(workspace, environment).access
     tips = access.look()  # One fetch returns the commits of all the environment's refs.
@@ -142,7 +143,7 @@ def _break_document(broken: Break) -> Mapping[str, Any]:
 def _find_undeclared(states: States, name: str, unknown_name: NylError) -> StateStore | None:
     """Look for an undeclared environment on the default refs. Return None if the remote has none of them.
 
-    `unknown_name` is the error for its name, which is extended and raised if the remote is unreachable.
+    If the remote is unreachable, raise the caller's error `unknown_name`, with that fact added to its message.
     """
     default_location = StateLocation.usual(name)
     store = states.unchecked_at(name, default_location)
@@ -153,7 +154,7 @@ def _find_undeclared(states: States, name: str, unknown_name: NylError) -> State
         raise _lookup_error(unknown_name, unreachable) from unreachable
     if not tips.commits:
         return None
-    # The record is the file state.yaml on a state branch. It has the location of all refs, or of a moved state.
+    # Read state.yaml, the *record*, from a state branch. It specifies the state's refs, or where the state has moved.
     state_commits = [commit for ref in store.refs.state if (commit := tips.at(ref))]
     records = (access.documents.record(commit) for commit in state_commits)
     record = next((each for each in records if each), None)

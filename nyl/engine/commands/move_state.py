@@ -4,11 +4,16 @@
     --from-environment dev              `rename_environment`
     --from-environment dev --unit db    `move_units`
 
-The first two find the old state, and pass a method of `_StateMove` to `operate_on`. That takes the old state's lease,
-calls the method with a snapshot of the state, and commits the change that it returns. `_UnitMove` works likewise.
+`move_state` and `rename_environment` find the old state and call `operate_on`. That function takes the old state's
+lease, calls a method of `_StateMove` with a snapshot of the state, and commits the change that the method returns.
 
-Two states cannot be written atomically. With `--unit`, the units therefore become tombstones first, are copied second
-and are dropped last: after an interruption no run tears them down, and the same command completes the move.
+`move_units` changes two states, which cannot be written atomically. `_UnitMove` therefore takes three steps:
+
+1. `retain` turns the units into tombstones in the old state, so that no run tears them down after an interruption.
+2. `transfer` copies them to the new state, with `_receive`.
+3. `transfer` then deletes them from the old state.
+
+Running the same command again completes an interrupted move.
 """
 
 from collections.abc import Collection, Sequence
@@ -75,8 +80,9 @@ def move_state(workspace: Workspace, operation: StateOperation, url: str) -> Rep
 
 
 def rename_environment(workspace: Workspace, operation: StateOperation, old: str, url: str | None) -> Report:
-    """Transfer the state of `old` to the operation's environment. `url` defaults to the configured repository.
+    """Rename the state of the environment `old` to `operation.environment`.
 
+    `url` is the repository that has the old state, and defaults to the new environment's state repository.
     Raises NYL-MOVE-INVALID and the errors of `move_state`.
     """
     environment = declared_environment(workspace, operation.environment)
@@ -111,7 +117,9 @@ def rename_environment(workspace: Workspace, operation: StateOperation, old: str
 def move_units(
     workspace: Workspace, operation: StateOperation, origin: str, units: Sequence[str], *, require_hold: bool = False
 ) -> Report:
-    """Move units from the environment `origin` to the operation's. With `require_hold`, `origin` must hold them.
+    """Move units from the environment `origin` to `operation.environment`.
+
+    With `require_hold`, each unit must have a hold in `origin`.
 
     Raises NYL-UNIT-UNKNOWN, NYL-MOVE-INVALID and the errors of `operate_on`.
     """
@@ -133,13 +141,16 @@ def move_units(
 def _origin_to_check(
     invocation: Invocation, old: RenderedEnvironment, new: RenderedEnvironment, units: Sequence[str]
 ) -> RenderedEnvironment:
-    """Return the old environment, rendered at the commit at which it must no longer select the units."""
+    """Return the old environment, rendered at the commit at which it must no longer select the units.
+
+    That is usually its own source commit. Suppose, however, that units move from `prod`, which receives promotions, to
+    `shared`, which does not. The commit that `prod` deploys still selects them, and the commit that deselects them
+    cannot be promoted before they have moved. So `prod` is rendered at the commit of `shared` instead. After the move,
+    `prod` skips the units even at its promoted commit.
+    """
     is_old_promoted = bool(old.environment.source.promotion_path)
     is_new_promoted = bool(new.environment.source.promotion_path)
     if is_old_promoted and not is_new_promoted and old.rendering.units.keys() & set(units):
-        # The old environment's promoted commit still selects the units, and the commit that deselects them cannot be
-        # promoted before they have moved. So check the new environment's commit instead. After the move, runs of the
-        # promoted commit skip the units.
         return render_environment(invocation.workspace, old.environment, new.source, invocation.sources)
     return old
 
@@ -155,7 +166,7 @@ def _find_in_repository(
         candidates.remove(configured_refs)  # That is the destination.
     for location in candidates:
         store = states.store_at(environment, replace(location, repository=repository))
-        # Each state branch must exist and have a state.yaml.
+        # Both state branches, desired and observed, must exist and have a *record*, which is the file state.yaml.
         fetched_tips = [store.access.look().at(ref) for ref in store.refs.state]
         initialized_tips = [tip for tip in fetched_tips if tip and store.access.documents.record(tip)]
         if len(initialized_tips) == len(fetched_tips):
@@ -176,8 +187,7 @@ def _same_repository(workspace: Workspace, configured: StateLocation, url: str) 
 def _check_published(states: States, environment: str, old_store: StateStore) -> None:
     """Raise NYL-STATE-UNPUBLISHED if the move would leave the unpublished results of --local runs behind.
 
-    They are stored where the state is fetched to. That is a cached clone for a separate state repository, and the
-    project's repository for a state on the project's remote.
+    Those results can be in two places: the cached clone of a separate state repository, or the project's own clone.
     """
     in_project_repository = states.store_at(environment, replace(old_store.refs.location, repository=None))
     for store in (old_store, in_project_repository):
@@ -187,7 +197,10 @@ def _check_published(states: States, environment: str, old_store: StateStore) ->
 
 
 class _StateMove:
-    """Moves or renames a whole state. The old location keeps a *marker*, which stops the runners that still use it."""
+    """Moves or renames a whole state.
+
+    The old location keeps a *marker*: the field `moved` in state.yaml, which stops the runners that still use it.
+    """
 
     def __init__(
         self, workspace: Workspace, operation: StateOperation, old_store: StateStore, new_store: StateStore
@@ -198,7 +211,7 @@ class _StateMove:
         self._new_store = new_store
 
     def relocate(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
-        """Copy the state, and return the marker for its old location."""
+        """Push the state to its new location, and return the change that writes the marker at the old one."""
         old_place = _place(self._old_store)
         new_place = _place(self._new_store)
         event = {"event": "moved", "from": old_place, "at": actor.at.iso(), "by": str(actor.identity)}
@@ -259,6 +272,7 @@ class _StateMove:
     def _marker(
         self, snapshot: StateSnapshot, actor: Actor, place: dict[str, str], commits: dict[str, str]
     ) -> StateChange:
+        """Return the change that points the old state to `place`. `commits` has the tip of each new ref."""
         refs = self._new_store.refs
         marker = {"to": place, "at": actor.at.iso(), "by": str(actor.identity)}
         return StateChange(
@@ -334,7 +348,7 @@ class _UnitMove(Struct, frozen=True):
     def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Copy the units to the new state, and return the change that removes them from the old one."""
         environments = dict.fromkeys(self.units, self.operation.environment)
-        # This rewrites the moving units' documents, and the references to them in the units that stay.
+        # `moved` is the whole old state, in which the moving units and all references to them have the new environment.
         moved = Renaming(old_state.environment, environments=environments).snapshot(old_state)
         # Write the new state under its own lease, while the old state's lease is still held.
         operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, moved))
@@ -345,14 +359,15 @@ class _UnitMove(Struct, frozen=True):
         return self._summarized("moved", transition)
 
     def _with_former_units(self, old_state: StateSnapshot) -> EnvironmentRecord | None:
-        """Record in the old environment where the units went, because a hotfix or a rollback may still declare them.
+        """Return the old environment's record, with an entry in `former_units` for each moved unit.
 
-        Earlier entries are kept, unless the state has that unit or its name again.
+        A hotfix or a rollback may deploy an older commit that still declares the unit. The entry says where it went.
         """
         record = old_state.environment_record
         if record is None:
             return None
         removed_at = self.old_environment.source.commit
+        # Drop an earlier entry if that unit, or another of the same name, is in the state again.
         earlier_entries = without_recorded(record.former_units, old_state.desired)
         new_entries = (as_moved(old_state.desired[unit], removed_at, self.operation.environment) for unit in self.units)
         return replace(record, former_units=(*earlier_entries, *new_entries))
@@ -360,22 +375,22 @@ class _UnitMove(Struct, frozen=True):
     def _receive(
         self, old_state: StateSnapshot, moved: StateSnapshot, new_state: StateSnapshot, _: Actor
     ) -> StateChange:
-        """Return the change that adds the units to the new state. `moved` is `old_state` with their new addresses."""
+        """Return the change that adds the units to the new state. For `moved`, see `transfer`."""
         self._check(old_state, new_state)
-        # A unit of the same name may have failed in the new environment. The moved unit replaces it and keeps its hold.
-        # It also inherits the failure, unless that attempt had the same execution key.
+        # The new environment may already have tried to deploy a unit of the same name. The moved unit replaces that
+        # record, and takes over its hold. It also takes over its failure, unless both have the same execution key.
         moved = with_replaced_attempts(moved, new_state, self.units)
         desired = {}
         for unit in self.units:
             document = moved.desired[unit]
             replaced = new_state.desired.get(unit)
             if replaced and replaced.unit.uid == document.unit.uid:
-                continue  # An interrupted move has already copied this unit.
+                continue  # The same unique ID means that an interrupted move has already copied this unit.
             desired[unit] = apply_hold(document, replaced.hold) if replaced and replaced.hold else document
             # A unit that ran with --worktree refers to a commit of the uncommitted files. Copy that too.
             if worktree_commit := snapshot_of(document.source_revision):
                 hand_over(worktree_commit, self.old_store.access.repository, self.new_store.access.repository)
-        ledger = ledger_of(self.old_store, old_state)
+        ledger = ledger_of(self.old_store, old_state)  # reads the units' artifacts
         observations = {unit: each for unit, each in moved.observations.items() if unit in desired}
         attestations = {unit: each for unit, each in old_state.attestations.items() if unit in desired}
         transition = DraftTransition(
@@ -446,6 +461,7 @@ class _UnitMove(Struct, frozen=True):
 
 
 def _would_overwrite_result(document: DesiredUnit, new_state: StateSnapshot) -> bool:
+    """Return whether another unit has this name in the new state, and has a result other than a failure."""
     name = document.unit.name
     existing = new_state.desired.get(name)
     if not existing:

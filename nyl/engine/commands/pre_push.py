@@ -7,9 +7,10 @@
 3. The push writes a ref that only nyl may write: a state branch, or a *coordination ref* such as a lease or a run ref.
    `git push --mirror` counts too, because it deletes the state branches that have no local branch.
 
-The first two read the pushed commits, so uncommitted edits do not affect the result. For the third, an environment may
-declare other refs than the default ones. `DeclaredStates` finds those in the working tree and in the remote's last
-known commits, even in an invalid project.
+Checks 1 and 2 read the pushed commits, so uncommitted edits do not affect them.
+
+Check 3 must know each environment's refs, which a field such as `desiredRef` can change. `DeclaredStates` looks for
+such fields in the working tree and in the remote's last known commits, even if the project is invalid.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -65,7 +66,7 @@ class DeclaredStates:
 
     def __init__(self) -> None:
         self._contents_without_refs: set[str] = set()
-        """The blob IDs or digests of the files without such a field, so that no other tree reads them again."""
+        """The content hashes of the files without such a field. Another tree with the same file need not read it."""
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
         """Return the distinct state refs that the trees declare."""
@@ -105,7 +106,7 @@ class CheckedProject(Struct, frozen=True):
     refs: tuple[str, ...]
     diagnostics: tuple[Diagnostic, ...]
     config: ProjectConfig
-    """The settings for `hooks`: the working tree's if readable, otherwise the commit's."""
+    """The nyl.toml whose `hooks` settings apply: the working tree's if it is readable, otherwise the commit's."""
 
 
 class PushReport(Struct, frozen=True):
@@ -134,8 +135,10 @@ class _PushedProject:
 def check_push_from(cwd: Path, environ: Mapping[str, str], clock: Clock, push: Push) -> tuple[Repository, PushReport]:
     """Check a push in the working directory's repository, or in GIT_DIR if the pushed objects are not there.
 
-    Git sets GIT_DIR for a repository outside the working tree. It is tried second because another hook may have leaked
-    an unrelated value. Raises NYL-PUSH-INPUT and NYL-PROJECT-MISSING.
+    Git sets GIT_DIR if the Git directory is outside the working tree. GIT_DIR is tried second, because another hook may
+    have left an unrelated value in it. If both fail, the working directory's error is raised.
+
+    Raises NYL-PUSH-INPUT and NYL-PROJECT-MISSING.
     """
     directories = [cwd]
     if git_dir := environ.get("GIT_DIR", ""):
@@ -193,7 +196,10 @@ class PushedTrees:
             yield CommitTree(self.objects, commit, folder, listing)
 
     def brings(self, pushed: PushedRef, project: CommitTree) -> bool:
-        """Return whether the push changes the project at its ref, or includes a new commit that touches it."""
+        """Return whether pushing a ref changes the project.
+
+        It does if the project's directory differs between the ref's old and new tips, or if a new commit touches it.
+        """
         old_tip = self.objects.resolve(pushed.old) if pushed.old else None
         folder = project.project_folder
         if old_tip is not None and self._tree_id(old_tip, folder) != self._tree_id(project.commit, folder):
@@ -212,7 +218,7 @@ class PushedTrees:
         return result.code != 0 or bool(result.stdout.strip())
 
     def remembered(self, pushed: PushedRef) -> Iterator[str]:
-        """Yield the remote's last known commits for the pushed ref, the current branch and its HEAD."""
+        """Yield the commits that the remote last had on the pushed ref, the current branch and its default branch."""
         branches = [pushed.ref.removeprefix(_BRANCHES), *self._checked_out, "HEAD"]
         tracking_refs = [f"refs/remotes/{self._remote}/{branch}" for branch in branches]
         for revision in (pushed.old or "", *tracking_refs):
@@ -246,7 +252,7 @@ class PushedTrees:
 
 
 class _PushCheck:
-    """The check of one push. The modules that validate a project are imported only when one needs them."""
+    """The check of one push. It imports the validation modules only if it has a project to validate."""
 
     def __init__(self, repository: Repository, push: Push) -> None:
         self._root = repository.root
@@ -268,7 +274,7 @@ class _PushCheck:
         return PushReport(self._push, checked, unchanged=len(found) - len(changed), refusals=refusals)
 
     def _find_projects(self) -> list[_PushedProject]:
-        """Return every project in the pushed commits. One that the push does not change has no `refs`."""
+        """Return every project in the pushed commits. A project's `refs` is empty if the push does not change it."""
         found: dict[tuple[str, str], _PushedProject] = {}
         for pushed in self._push.refs:
             commit = self._trees.commit(pushed)
@@ -293,6 +299,7 @@ class _PushCheck:
             files = self._files(tree)
             problems = problems_of(project, folder, self._driver_of, lambda: files)
             problems += tree_problems(project, self._trees.repository, tree)
+            # Find the units that would claim the same resources, such as one Terraform state.
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
             problems += claim_problems(claimants, project.environments)
             hook_config = working_tree_config or pushed_config
@@ -302,6 +309,7 @@ class _PushCheck:
         return CheckedProject(folder, tree.commit, tuple(found.refs), problems, hook_config)
 
     def _clear_text_errors(self, tree: CommitTree) -> Iterable[Diagnostic]:
+        """Search the new commits for unencrypted values in a project's SOPS files."""
         folder = tree.project_folder
         try:
             config = _config_of(tree)
@@ -338,9 +346,9 @@ class _PushCheck:
 
     @cached_property
     def _declared_state_refs(self) -> tuple[StateRefs, ...]:
-        """The declared state refs that may be on this remote. The default refs are protected without a declaration.
+        """The custom state refs that environments may store on this remote. The default refs are always protected.
 
-        The remote's commits count too, so a ref stays protected after its declaration is removed locally.
+        Declarations in the remote's commits count too, so a ref stays protected after a local edit removes its field.
         """
         remote_commits: list[str] = []
         for pushed in self._push.refs:

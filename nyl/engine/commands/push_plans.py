@@ -1,10 +1,11 @@
 """The plans of the pre-push hook. A branch is planned as its merge with the base branch, like a pull request.
 
-Suppose that `main` has added the unit `queue` since the pushed branch left it. A plan of the branch would remove
-`queue`, and `hooks.block_on_leaving` would reject the push. The plan of the merge keeps the unit.
+Suppose that `main` has added the unit `queue` since the pushed branch was created. A plan of the branch would remove
+`queue`, and the setting `hooks.block_on_leaving` would reject the push. The plan of the merge keeps the unit.
 
-`plan_push` groups the environments by the branch that they deploy (`_base_of`), and plans each group with
-`_plan_against`. A plan's report has one *section* per environment.
+An environment's *base* is the branch that it deploys. `plan_push` groups the environments by base (`_base_of`), and
+plans each group with `_plan_against`. A plan's report has one *section* per environment, which lists the *leaving*
+units: those that are deployed, and that the planned commit no longer selects.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -54,9 +55,10 @@ class _Base(Struct, frozen=True):
 
 
 def plan_push(open_workspace: _OpenWorkspace, checked: CheckedProject, destination: str = "") -> Iterator[PushPlan]:
-    """Plan the environments of `hooks.plan`. Errors become diagnostics, so that one does not hide another plan.
+    """Plan the environments that the setting `hooks.plan` lists, at the pushed commit of `checked`.
 
-    `destination` is the name or URL of the remote that receives the push.
+    `destination` is the name or URL of the remote that receives the push. An error is yielded as a plan that has only
+    diagnostics, so that the other environments are still planned.
     """
     groups: dict[_Base | None, list[str]] = {}
     try:
@@ -68,6 +70,7 @@ def plan_push(open_workspace: _OpenWorkspace, checked: CheckedProject, destinati
             return
         remote = SourceRemote(workspace)
         default = remote.refs.default_branch() or known_default_branch(workspace.repository)
+        # A push to a fork or a backup updates no ref that an environment deploys.
         pushed = () if _is_other_remote(workspace.repository, destination) else checked.refs
         for environment in environments:
             base = _base_of(remote, environment, default, pushed)
@@ -96,19 +99,18 @@ def _find_environments(workspace: Workspace, names: Iterable[str]) -> tuple[list
 
 
 def _is_other_remote(repository: Repository, name: str) -> bool:
-    """Return whether a remote is known not to be the project's. No environment deploys a fork's or a backup's refs."""
+    """Return whether a remote's URL differs from the project's, as for a fork. Return False if either is unknown."""
     url = repository.remote_url(name) if name else None
     own = project_url(repository)
     return url is not None and own is not None and comparable_url(url) != comparable_url(own)
 
 
 def _base_of(remote: SourceRemote, environment: Environment, default: str, pushed: Collection[str]) -> _Base | None:
-    """Return the branch that an environment deploys, as the first of these that exists on the remote:
+    """Return an environment's base, or None if the pushed commit is to be planned without a merge.
 
-    1. A branch of `_deployed_ref_patterns`. A pushed one is preferred, and then the default branch.
-    2. The default branch.
-
-    Return None if the push creates the base, or is a tag that the environment deploys.
+    `default` is the default branch, and `pushed` has the refs that the push updates. The environment may deploy several
+    branches. A pushed one is preferred, then the default branch, then the others. If none of them exists on the remote,
+    the base is the default branch.
     """
     default = _full_ref(default)
     patterns = _deployed_ref_patterns(environment)
@@ -127,7 +129,7 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
 
 
 def _deployed_ref_patterns(environment: Environment) -> list[str]:
-    """Return `source.revision` as a branch and as a tag, or else the globs in `protectedRefs`."""
+    """Return `source.revision` as a branch and as a tag, or else the refs and globs in `protectedRefs`."""
     if revision := environment.source.revision:
         return [_full_ref(revision), _TAGS + revision]
     return [_full_ref(name) for name in environment.protected_refs or ()]
@@ -145,8 +147,8 @@ def _full_ref(name: str) -> str:
 def _plan_against(open_workspace: _OpenWorkspace, commit: str, base: _Base | None, selection: Selection) -> PushPlan:
     """Plan the commit's merge with the base. Plan the commit itself if no merge is needed, possible or valid.
 
-    A push to a ref that is deployed reports every unit that would leave. Any other push reports only those that its
-    branch removed, provided that it has a merge base.
+    A push to the base itself reports every leaving unit. A push to a feature branch reports only the units that this
+    branch removed (`removed_since`), provided that it shares history with the base.
     """
     workspace = open_workspace()
     if base is None:
@@ -164,12 +166,12 @@ def _plan_against(open_workspace: _OpenWorkspace, commit: str, base: _Base | Non
         reason = "they conflict, or Git is older than 2.38" if merge_base else "they have no common history"
         behind = _behind_warning(f"Planned commit {commit[:12]} without merging {base.name}: {reason}.", base)
         return _plan_commit(workspace, commit, selection, removed_since=merge_base, warnings=[behind])
-    # `_plan_merge` switches its workspace to the merge, and the fallback below needs the original one.
+    # Open a second workspace, because `_plan_merge` switches it to the merge. The fallback below needs the first.
     merged = _plan_merge(open_workspace(), merge, base, selection)
     if _planned_environments(merged) == set(selection.names):
         return merged
-    # Removing a unit that the base has started to use makes the merge invalid, and is still a removal. So fall back to
-    # the commit itself, if that yields a plan for an environment that the merge could not plan.
+    # Some environment is invalid in the merge. Perhaps the branch removes a unit that the base has started to use. That
+    # removal must still be reported, so try the commit without the merge.
     behind = _behind_warning(f"Planned commit {commit[:12]} without merging {base.name}: the merge has errors.", base)
     merge_errors = [each for each in merged.report.all_diagnostics if each.severity is Severity.ERROR]
     unmerged = _plan_commit(workspace, commit, selection, removed_since=merge_base, warnings=[*merge_errors, behind])
@@ -195,21 +197,21 @@ def _plan_commit(
 ) -> PushPlan:
     """Plan a commit as if it were already on the deployed branch.
 
-    With `removed_since`, report only the units that were removed after that commit. The later commits then count as
-    one, because a squash merge would drop a `deletionPolicy` that only an intermediate commit declares.
+    With `removed_since`, report only the units that were removed after that commit. The planner then treats all later
+    commits as one, because a squash merge would drop a `deletionPolicy` that only an intermediate commit declares.
     """
     proposal = Proposal(commit, base=removed_since)
     report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=proposal)))
     sections: list[EnvironmentReport] = []
     for section in report.environments:
-        # An environment may deploy another commit, such as a promoted one. Its section is not filtered.
+        # `source` is the commit that was planned. It differs from `commit` if, for example, a promotion supplies it.
         if removed_since and section.source == commit:
             sections.append(_without_earlier_removals(workspace, section, removed_since))
         else:
             sections.append(section)
     removed: list[str] = []
     for section in sections:
-        # No push changes a promoted commit.
+        # If a promotion supplies the source commit, the push is not the reason why a unit leaves.
         is_promoted = workspace.worktree.environments[section.environment].source.promotion_path
         if not is_promoted:
             removed += (f"{section.environment}/{entry.unit}" for entry in section.leaving)
@@ -218,7 +220,7 @@ def _plan_commit(
 
 
 def _without_earlier_removals(workspace: Workspace, section: EnvironmentReport, commit: str) -> EnvironmentReport:
-    """Omit the leaving units that the environment did not own at `commit`. Keep all if that commit is invalid."""
+    """Omit the units that had already left at `commit`. Omit none if the environment cannot be rendered there."""
     if not section.leaving:
         return section
     try:
@@ -235,6 +237,7 @@ def _without_earlier_removals(workspace: Workspace, section: EnvironmentReport, 
         for each in section.diagnostics
         if each.unit not in already_left and each.code is not Code.PLAN_UNITS_LEAVING
     ]
+    # The warning that lists the leaving units was dropped above. Add it again for those that remain.
     if leaving:
         diagnostics.append(leaving_warning(section.environment, leaving))
     units = tuple(row for row in section.units if row.unit not in already_left)
@@ -242,7 +245,7 @@ def _without_earlier_removals(workspace: Workspace, section: EnvironmentReport, 
 
 
 def _planned_environments(planned: PushPlan) -> set[str]:
-    """Return the environments that have a plan. The section of one that failed has no source commit."""
+    """Return the environments that have a plan. An environment that could not be planned has no `source`."""
     return {section.environment for section in planned.report.environments if section.source}
 
 

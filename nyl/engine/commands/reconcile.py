@@ -3,9 +3,11 @@
 `reconcile` first checks the unit names in its options for all environments, so that a typo changes nothing.
 `_Reconciler` then runs the environments in order, and `reconcile_run.py` reconciles each one.
 
-Suppose that `network`, `dev` and `prod` are selected, and only `prod` has changes. The run of `network` takes its lease
-and fetches all three states (`_states_to_fetch_along`). They show that `dev` has no work, so it is reported without
-taking its lease (`ReconcileRun.idle_report`).
+With several environments, two shortcuts save round trips. Suppose that `network`, `dev` and `prod` are selected:
+
+* The run of `network` fetches all three states (`_states_to_fetch_along`). If they show that `dev` has no work, it is
+  reported without taking its lease. `ReconcileRun.idle_report` is that report, or None if `dev` needs a real run.
+* If `dev` has work, the push that releases the lease of `network` also takes the lease of `dev` (`_prepare_next_run`).
 """
 
 from collections.abc import Mapping
@@ -55,10 +57,12 @@ def reconcile(
 
     Errors that concern the whole invocation, such as NYL-COMMIT-IDENTITY-MISSING and NYL-APPROVAL-INVALID, are raised
     before the first run.
+
+    `lookup` finds out who approved the run. Each run calls `on_lease` once it has its lease.
     """
     identity = commit_identity(workspace, request.author)
-    # Each run checks its source commit again after it has fetched the state. In a shallow clone, the first check may
-    # therefore guess the default branch.
+    # Promise that each run checks its source commit again after fetching the state. The first check can then save a
+    # round trip in a shallow clone, by guessing the name of the default branch.
     workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
     options = _environment_options(invocation, request, identity, lookup)
@@ -79,8 +83,8 @@ def _environment_options(
     plans = {}
     if request.plan:
         plans = read_plan_file(request.plan, project_digest(workspace), order)
-    # --shown passes earlier plans, such as that of a pull request, and the run destroys only what they list. Such a
-    # plan marks an environment as unattended if no person saw it.
+    # --shown passes earlier plans, such as that of a pull request, and the run destroys only what they list. Their
+    # `consents` are the listed changes, and `unattended` has the environments whose plan no person saw.
     shown = None
     if request.shown:
         shown = read_shown_files(request.shown)
@@ -108,7 +112,8 @@ def _option_errors(
     invocation: Invocation, request: ReconcileRequest, options: Mapping[str, reconcile_run.EnvironmentOptions]
 ) -> tuple[EnvironmentReport, ...]:
     """Check the unit names in options now, so that a typo for a later environment cannot change an earlier one."""
-    # A single run checks --unit and --approve before its first unit, without a second read of the state.
+    # With one environment, the run itself checks --unit and --approve before its first unit, which saves a read of the
+    # state. Only the units in `teardown_of`, which may be torn down, must still be checked here.
     if len(invocation.order) <= 1 and not request.deletions.teardown_of:
         return ()
     approvals = {name: each.approvals for name, each in options.items()}
@@ -118,8 +123,8 @@ def _option_errors(
 class _Reconciler:
     """Runs the environments of one invocation in sequence, producers first.
 
-    To save a round trip, the push that releases one lease also takes the next. A run therefore calls
-    `_prepare_next_run` just before it ends.
+    The runs overlap slightly. Just before a run releases its lease, it calls `_prepare_next_run`, which stores the
+    following run in `_next_run`. `_run_once` then uses that run instead of preparing another.
     """
 
     def __init__(
@@ -134,7 +139,7 @@ class _Reconciler:
         self._handover = Handover()
         """Shared by all runs. It releases a run's lease, and first calls the function in `prepare_next`."""
         self._outcomes: dict[str, UpstreamOutcome] = {}
-        """Which units of each finished environment block their consumers. A prepared run sees later updates too."""
+        """Environment -> its units that block their consumers. All runs share this dictionary, and see its updates."""
         self._completed: dict[str, EnvironmentReport] = {}
         """The reports of the runs that recorded their results."""
         self._running: reconcile_run.ReconcileRun | None = None
@@ -148,7 +153,7 @@ class _Reconciler:
         if len(order) == 1:
             return (self.run(order[0], request),)
         reports = {}
-        # The first pass omits --allow-dependents, which would tear down a producer before its consumers have run.
+        # `first_pass` removes --allow-dependents, which would tear down a producer before its consumers have run.
         first_request = first_pass(request)
         try:
             for name, following in zip_longest(order, order[1:]):
@@ -164,7 +169,7 @@ class _Reconciler:
 
     def run(self, name: str, request: ReconcileRequest) -> EnvironmentReport:
         """Reconcile one environment. An error becomes its report."""
-        is_teardown_pass = name in self._completed
+        is_teardown_pass = name in self._completed  # Only `finish_teardowns` runs an environment a second time.
         try:
             if is_teardown_pass:
                 # This pass executes no units, so it must not switch to a newly promoted version.
@@ -173,12 +178,13 @@ class _Reconciler:
                 # If another version was promoted before the run got its lease, this tries again with that version.
                 run, report = self._invocation.with_latest_promotion(name, partial(self._run_once, name, request))
         except UnconfirmedPause as error:
+            # The run would undo a rollback. The report has the details, so that the person at the terminal can agree.
             self._record_failure(name, error)
             return replace(EnvironmentReport.failed(name, error), source=error.commit, pause=error.pause)
         except NylError as error:
             self._record_failure(name, error)
             return EnvironmentReport.failed(name, error)
-        if run.ended_early is not None:
+        if run.ended_early is not None:  # the error that ended the run, such as a cancellation
             self._record_failure(name, run.ended_early)
             return report
         self._completed[name] = report
@@ -195,13 +201,13 @@ class _Reconciler:
             raise prepared_run
         run = prepared_run or self._prepare(name, request)
         self._running = run
-        # A single environment skips `idle_report`. Resolving twice would slow every change, and save two round trips
-        # at most.
+        # `idle_report` resolves the units, and a real run then resolves them again. For a single environment, that
+        # would slow down every change, and save two round trips at most.
         if len(self._invocation.order) == 1:
             return run, run.report()
-        # `idle_report` resolves the units without the lease, and has a report only if the run would write nothing.
         if run.idle_report is not None:
             return run, run.idle_report
+        # `report` performs the run.
         return run, run.report(self._states_to_fetch_along(name))
 
     def _prepare(self, name: str, request: ReconcileRequest) -> reconcile_run.ReconcileRun:
@@ -223,7 +229,8 @@ class _Reconciler:
     def _record_failure(self, name: str, error: NylError) -> None:
         """Block the consumers of a failed environment."""
         self._outcomes[name] = UpstreamOutcome.failed(name, error)
-        # The next run's `idle_report` assumed that this run succeeds, so it could call a blocked consumer current.
+        # If the next run was found to have no work, that assumed that this run succeeds. Discard it, or it could report
+        # a blocked consumer as current.
         if isinstance(self._next_run, reconcile_run.ReconcileRun) and self._next_run.idle_report:
             self._next_run = None
 
@@ -243,7 +250,8 @@ class _Reconciler:
         order = self._invocation.order
         position = order.index(name)
         previous_two = order[:position][-2:]
-        # When every environment changes or fails, reading all of them for each one would take quadratic time.
+        # Stop fetching ahead after two runs in a row that changed their state or failed. If all runs do, fetching every
+        # later state for each of them would take quadratic time.
         if len(previous_two) == 2 and all(map(self._changed_or_failed, previous_two)):
             return frozenset()
         names = set()
@@ -263,7 +271,10 @@ class _Reconciler:
         return {name: environments_needed(workspace, environment) for name, environment in rendered.items()}
 
     def _prepare_next_run(self, current: str, following: str, request: ReconcileRequest) -> LeasePush | None:
-        """Prepare the following environment once the current one's work is recorded. Return the push for its lease."""
+        """Prepare the run of `following`, and return the push that takes its lease.
+
+        Return None if that run needs no lease, or must take it in a separate push.
+        """
         rendered = self._invocation.rendered
         if following not in rendered or self._invocation.workspace.cancelled():
             return None
@@ -284,6 +295,6 @@ class _Reconciler:
             return None
 
 
-# An earlier release of nyl defined `ReconcileRun` here, with other arguments. This call keeps such names importable, so
-# the module must not import the current class under that name.
+# This keeps the names that earlier releases defined here importable. One is a `ReconcileRun` with other arguments,
+# which is why this module writes `reconcile_run.ReconcileRun` instead of importing that class.
 offer_released_names(__name__)
