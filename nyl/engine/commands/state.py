@@ -3,7 +3,7 @@
 Each subcommand has its own entry point. For example, `nyl state forget --unit db` calls `forget`, in which `operate`
 takes the lease and commits the `StateChange` that `forget_change` returns. The resources of `db` remain.
 
-An *evidence* ref keeps a dead run's late result for an uncertain unit. A change lists the ones to delete in `consumes`.
+`_forget_obstacle` says which units can be forgotten. A state can be deleted once no unit has an incarnation.
 """
 
 from collections.abc import Mapping, Sequence
@@ -156,7 +156,7 @@ def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
 
     Raises NYL-STATE-IN-USE if an incarnation remains, and the errors of `operate`.
     """
-    # Reject a preview or an unknown environment. With `for_deletion`, the error suggests no other one to delete.
+    # Reject a preview or an unknown name. `for_deletion` keeps the error from suggesting another environment's name.
     with for_deletion(operation.environment, "delete its state"):
         declared_environment(workspace, operation.environment)
     return operate(workspace, operation, lambda snapshot, _actor: _deletion_change(snapshot))
@@ -165,8 +165,7 @@ def delete_state(workspace: Workspace, operation: StateOperation) -> Report:
 def decommission(workspace: Workspace, operation: StateOperation) -> Report:
     """Tear down every unit, then delete the state if all teardowns succeeded (`--teardown`).
 
-    Raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED first, because an operator must review a dead run's uncertain units.
-    The errors of `_check_deletable` also precede the first teardown.
+    Raises the errors of `_check_before_decommission` and `_check_deletable` before the first teardown.
     """
     _check_before_decommission(workspace, operation)
     request = TeardownRequest(
@@ -185,8 +184,7 @@ def decommission(workspace: Workspace, operation: StateOperation) -> Report:
         # A hold or another run may have arrived since. Raising the error would hide the finished teardowns.
         diagnostics = (*teardown.diagnostics, *error.diagnostics)
         return _incomplete_deletion(operation, replace(teardown, diagnostics=diagnostics))
-    # An earlier attempt leaves holds on the units that it tore down. Those were deleted with the state, so omit their
-    # warnings.
+    # An earlier attempt holds the units that it tore down. The holds were deleted with the state, so do not warn.
     warnings = (each for each in teardown.diagnostics if each.code is not Code.UNIT_HELD)
     deletion = report.environments[0]
     return replace(report, environments=(replace(deletion, diagnostics=(*warnings, *deletion.diagnostics)),))
@@ -210,6 +208,7 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
             desired=deleted,
             observed=dict.fromkeys(unit for unit in units if unit in snapshot.observed),
             summary={"units": results},
+            # `consumes` lists the refs to delete. An *evidence* ref keeps a dead run's result for an uncertain unit.
             consumes=Consumption(evidence=obsolete_evidence(snapshot.evidence, snapshot.observed, deleted)),
         ),
         count=f"{len(units)} forgotten",
@@ -243,8 +242,8 @@ def _initialize_if_missing(workspace: Workspace, name: str, request: "InitReques
 
 def _init_report(name: str, store: StateStore, record: StateRecord) -> Report:
     snapshot = store.read()
-    # A run with the same branches and directory as the new state belongs to an earlier state. Warn once, because that
-    # state's units may run again.
+    # The new state has no runs yet, so a run ref with the same branches and directory belongs to an earlier state.
+    # Warn that the earlier state's units may run again.
     location = stored_location(store.refs.location)
     run_refs = {**snapshot.runs, **snapshot.evidence}
     earlier_runs = [run for run, ref in run_refs.items() if ref.record.location == location]
@@ -300,10 +299,12 @@ def _without_claims(snapshot: StateSnapshot, units: Sequence[str]) -> StateChang
 
 
 def _check_before_decommission(workspace: Workspace, operation: StateOperation) -> None:
+    """Reject an unknown environment, a preview, or an environment with a dead run that is not imported yet."""
     with for_deletion(operation.environment, "delete its state"):
         identity = commit_identity(workspace, operation.author)
         store = state_of(workspace, operation.environment)
-    declared_environment(workspace, operation.environment)
+    declared_environment(workspace, operation.environment)  # raises for a preview
+    # Raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED, because an operator must review a dead run's uncertain units.
     imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
 
 
@@ -314,17 +315,18 @@ def _check_deletable(teardowns: Teardowns) -> None:
     recorded = ledger.recorded
     problems = Problems()
     for unit, document in sorted(recorded.items()):
-        # `nyl teardown --all` holds the units that it has torn down, and those have no incarnation.
+        # `nyl teardown --all` holds the units that it has torn down. Those have no incarnation, and are no obstacle.
         if _has_incarnation(document) and ledger.is_held(unit):
             problems.add(_held_error(environment, unit))
-    # A retained unit stays in the state so that its producers, `decision.others`, are not torn down.
+    # A retained unit stays in the state so that its producers, `decision.others`, are not torn down. Deleting the
+    # state would end that protection for the producers in other environments.
     for unit, decision in teardowns.decide().items():
         if decision.status is not TeardownStatus.HAS_PRODUCERS:
             continue
         producers_elsewhere = [name for name in decision.others if name not in recorded]
         if producers_elsewhere:
             problems.add(_retained_error(environment, unit, producers_elsewhere))
-    # `decide` has also recorded the units that Terragrunt excludes or whose driver is missing.
+    # `teardowns.decide()` has also recorded an error for each unit that Terragrunt excludes or whose driver is missing.
     for unit, error in teardowns.record.errors.items():
         problems.add(error.about(environment=environment, unit=unit))
     problems.raise_any()
@@ -388,6 +390,7 @@ def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
     document = snapshot.desired.get(unit)
     if document is None:
         raise no_such_unit(snapshot.environment, unit, snapshot.desired)
+    # An active unit can be forgotten only if it cannot have resources, as after a failure before any effect.
     is_active = document.lifecycle is LifecycleState.ACTIVE and _has_incarnation(document)
     if is_active and not may_exist(document, snapshot.observed.get(unit)):
         return
@@ -398,11 +401,12 @@ def _check_forgettable(snapshot: StateSnapshot, unit: str) -> None:
 
 
 def _has_incarnation(document: DesiredUnit) -> bool:
+    """Return whether a unit has been created and not torn down. The state also lists others, to keep their holds."""
     return document.unit.uid is not None
 
 
 def _forget_obstacle(document: DesiredUnit, *, is_preview: bool = False) -> tuple[str, str] | None:
-    """Return why a unit cannot be forgotten and how to fix that, or None."""
+    """Return why a unit cannot be forgotten and how to fix that. A tombstone or a pending teardown gives None."""
     environment = document.unit.environment
     unit = document.unit.name
     match document.lifecycle:

@@ -1,8 +1,8 @@
 """`nyl verify`: check deployed units for drift, and record new findings in the state.
 
-For example, someone resizes a database manually. The driver of `db` *checks* the unit, and returns an *outcome* with
-the difference. The unit's *finding* is then `drifted`, rather than `clean`, `unverified` or `error`. It is the
-`verdict` of the unit's report, and is stored as an *observation*, from which a reconcile knows to repair the unit.
+For example, someone resizes a database manually. The driver of `db` *checks* the unit and reports the difference. The
+unit's *finding*, the `verdict` in its report, is then `drifted` rather than `clean`, `unverified` or `error`. The
+finding is stored in the state as an *observation*, from which the next reconcile knows that `db` needs a repair.
 
 `verify` runs `_Verifier.report` for each environment. The checks run without the lease, and `_write` takes it if
 their findings differ from the stored ones. `verify_reports.py` builds the observations and the messages.
@@ -73,10 +73,11 @@ _OPERATION = "verify"
 
 
 class _Results(Struct, frozen=True):
-    """Every unit's report, and the driver checks behind them."""
+    """The results of verifying one environment."""
 
     units: tuple[UnitReport, ...]
     checks: tuple[ReceiptVerification, ...]
+    """One entry for each unit whose driver was called, with the verified receipt and the driver's result."""
     recorded: Mapping[str, RecordedUnit]
     """The deployed spec, driver and files of each checked unit."""
     diagnostics: tuple[Diagnostic, ...]
@@ -86,9 +87,10 @@ class _Results(Struct, frozen=True):
     """The recorded drift of the units that could not be checked."""
 
     def with_state(self, snapshot: StateSnapshot) -> "_Results":
-        """Add the attestations and drift that remain once the results are recorded in `snapshot`.
+        """Fill in `attestations` and `unconfirmed_drift`, as they will be once the checks are recorded in `snapshot`.
 
-        A unit that could not be checked also keeps its `failed_checks`, the health checks that failed earlier.
+        Each unit's report gets its attestations too. A unit that could not be checked also gets the health checks that
+        failed in an earlier verification.
         """
         after = _state_after(self.checks, snapshot)
         rows = (with_recorded_checks(row, snapshot) for row in self.units)
@@ -123,6 +125,8 @@ def verify(workspace: Workspace, request: VerifyRequest) -> Report:
 
 
 class _Verifier:
+    """Verifies one environment. `repair` is its `driftRepair` setting, and `only` has the names from --unit, if any."""
+
     def __init__(
         self, invocation: Invocation, transaction: Transaction, repair: DriftRepair, only: frozenset[str] | None
     ) -> None:
@@ -137,11 +141,9 @@ class _Verifier:
         self._recorded = RecordedUnits(self._workspace, self._name, self._store.access.repository)
 
     def report(self) -> Job[EnvironmentReport]:
-        """Run the drivers' checks and write new findings. Raises NYL-RUN-CANCELLED without writing.
-
-        No check runs while a dead run is unimported, because its finding could not be recorded. In that case only,
-        `imported_state` requests the lease, which waits for another command's import or raises an error.
-        """
+        """Run the drivers' checks and write new findings. If cancelled, raise NYL-RUN-CANCELLED without writing."""
+        # Findings cannot be recorded until every dead run is imported. If one is not, `imported_state` requests the
+        # lease, and thereby waits until another command has imported the run, or raises an error.
         take_lease = partial(self._transaction.take, progress=None)
         snapshot = imported_state(self._store, self._workspace.clock.now(), take_lease)
         results = yield from self._check_units(snapshot)
@@ -177,6 +179,7 @@ class _Verifier:
         return report if snapshot.pause is None else with_pause(report, environment, snapshot.pause)
 
     def _check_units(self, snapshot: StateSnapshot) -> Job[_Results]:
+        """Select the units that can be verified, load their drivers and files, and check them."""
         reports = self._undeployed(snapshot)
         verifiable = []
         for name, document in sorted(snapshot.desired.items()):
@@ -224,8 +227,8 @@ class _Verifier:
         receipts = {name: self._receipt_facts(snapshot, name) for name in units}
         with open_executor(self._invocation, self._recorded) as executor:
             outcomes = yield from _verify_each(executor, units, receipts)
-            # A newer nyl can give a unit other file contents than those that it was deployed with. That must not cause
-            # a repair, so drift counts only if it also occurs with the old files.
+            # An older nyl may have deployed a unit with different file contents. An upgrade must not cause a repair, so
+            # repeat the check with the old files, and ignore the drift if it does not occur with them.
             with_old_files = _drifted_with_old_checkouts(units, outcomes, snapshot)
             outcomes_with_old_files = yield from _verify_each(replace(executor, warnings=[]), with_old_files, receipts)
         for name, outcome in outcomes_with_old_files.items():
@@ -238,6 +241,7 @@ class _Verifier:
             receipt = snapshot.observed[name].receipt
             assert receipt is not None
             document = units[name].document
+            # Attestations also describe the unit's dependencies, so note the last run of each to detect a newer one.
             upstream = upstream_runs(snapshot, name) if declared_names(document.spec) else {}
             is_withheld = self._needs_withheld_credentials(units[name], outcome)
             checks.append(ReceiptVerification(document, receipt, outcome, now, upstream, is_withheld))
@@ -246,7 +250,7 @@ class _Verifier:
     def _needs_withheld_credentials(self, recorded: RecordedUnit, outcome: VerifyOutcome) -> bool:
         """Return whether a check failed for lack of credentials that CI deliberately does not pass to this job.
 
-        The Action lists those variables in `WITHHELD_VARIABLES`. If any other is missing, the failure is an error.
+        The GitHub Action lists those variables in `WITHHELD_VARIABLES`. Return False if any other variable is missing.
         """
         environ = self._workspace.environ
         unit = recorded.unit
@@ -265,7 +269,7 @@ class _Verifier:
         receipt = observed.receipt
         assert receipt is not None
         artifacts = {key: read_artifact(snapshot, name, key) for key in receipt.artifacts}
-        # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have one that its spec does not allow.
+        # nyl 0.1.0 accepted empty secrets, so a unit that it deployed may have them although its spec forbids that.
         allows_empty = predates_empty_secret_check(snapshot.desired[name], observed)
         return ReceiptFacts(
             receipt.outputs,
@@ -282,7 +286,7 @@ class _Verifier:
         )
 
     def _write(self, results: _Results) -> tuple[Landed, _Results]:
-        """Take the lease and write the new findings for receipts that are unchanged since the check."""
+        """Take the lease and write the findings that are still valid. Return the commits and the updated results."""
 
         def decide(snapshot: StateSnapshot) -> _Results:
             units, checks = discard_outdated_results(results.units, results.checks, snapshot)
@@ -351,6 +355,7 @@ class _Verifier:
 
 
 def _state_after(checks: tuple[ReceiptVerification, ...], snapshot: StateSnapshot) -> StateSnapshot:
+    """Return the state as it would be with the checks recorded. It is never written, so it needs no run ID."""
     new_observations = {check.unit: found for check in checks if (found := to_observations(check, run=""))}
     return replace(
         snapshot,
@@ -375,7 +380,7 @@ def _drifted_with_old_checkouts(
 ) -> dict[str, RecordedUnit]:
     """Return the drifted units that nyl 0.2.0 or earlier deployed, each with the checkout that it had then.
 
-    Such a checkout could lack a .gitattributes file, so that its files differed from those of a clone.
+    Such a checkout could lack a .gitattributes file, so that its files had other line endings, for example.
     """
     found: dict[str, RecordedUnit] = {}
     for name, outcome in outcomes.items():
@@ -397,6 +402,6 @@ def _cancelled(environment: str) -> NylError:
 
 
 def _deployed_commit(snapshot: StateSnapshot) -> str:
-    """Return the commit at which the recorded documents were last resolved."""
+    """Return the source commit that the state records, or an empty string."""
     record = snapshot.environment_record
     return record.source_commit if record else ""

@@ -1,14 +1,15 @@
 """Turn the results of `nyl verify` into state changes and messages. See docs/operations/drift.md.
 
-For example, the driver of `db` reports a resized database. `verify.py` creates a `ReceiptVerification` for that, which
-parameters call a `look` or a `check`. Three things are derived from it:
+For example, the driver of `db` reports a resized database. `verify.py` stores that result in a `ReceiptVerification`,
+which parameters call a `look` or a `check`. Three things are derived from it:
 
-* A `UnitReport`, or `row`, whose verdict is the *finding* `drifted`. The others are `clean`, `unverified` and `error`.
+* The unit's `row` in the report, whose `verdict` is `drifted`. Other verdicts are `clean`, `unverified` and `error`.
 * *Observations*, the documents that store the unit's drift and health in the state. `to_observations` builds them, and
   `changed_observations` selects those to write.
 * A warning from `verify_drift_warning`, which explains how the unit will be repaired.
 
-`failed_checks` are unrelated to a failed verification. They are the unit's own health checks, and cause only warnings.
+A driver can also report `failed_checks`, the unit's own health checks. These cause only warnings, whereas a
+verification that could not finish has the verdict `error`.
 """
 
 from collections import Counter
@@ -50,7 +51,7 @@ _DEPLOYED = (LifecycleState.ACTIVE, LifecycleState.HELD)
 _UNCHECKED = (Finding.UNVERIFIED, Finding.ERROR)
 _KEEP_CHANGE = "to keep the change, add it to the code"
 _FAILED_CHECKS = "failedChecks"
-"""The key of the checks' names in a drift observation's data. Messages are not stored: they may change in every run."""
+"""The key of the failed health checks' names in stored data. Messages are not stored, because they may vary."""
 
 
 class ReceiptVerification(Struct, frozen=True):
@@ -61,12 +62,12 @@ class ReceiptVerification(Struct, frozen=True):
     outcome: VerifyOutcome
     at: Instant
     upstream: Mapping[str, str] = {}
-    """`environment/unit` -> the run that had last executed it, for this unit and its dependencies.
+    """The ID of the last run of this unit and of each dependency at the time of the check, by `environment/unit`.
 
     It is empty unless the unit declares attestations.
     """
     is_withheld: bool = False
-    """Whether it failed for lack of credentials that CI withholds from this job."""
+    """Whether the verification failed for lack of credentials that CI withholds from this job."""
 
     @property
     def unit(self) -> str:
@@ -81,7 +82,7 @@ class ReceiptVerification(Struct, frozen=True):
 
     @property
     def revoked(self) -> tuple[str, ...]:
-        """The attestations whose pass the driver revoked, except external ones, which `nyl attest` records."""
+        """The attestations that no longer pass, according to the driver. Those from `nyl attest` are excluded."""
         revoked = self.outcome.revoked if isinstance(self.outcome, Verified) else ()
         return tuple(name for name in declared_names(self.document.spec, external=False) if name in revoked)
 
@@ -124,7 +125,7 @@ class DriftedUnit(Struct, frozen=True):
     policy: ApprovalPolicy | None = None
     """The effective approval policy."""
     repaired: bool = False
-    """Whether `nyl exec` changed it since it last ran. If so, it runs once approved, regardless of `repair`."""
+    """Whether a person changed the unit with `nyl exec`. It then runs once approved, whatever `driftRepair` is."""
     has_plan: bool = False
     """Whether its driver reports a change digest, with which a person can approve the plan."""
 
@@ -135,7 +136,7 @@ class DriftedUnit(Struct, frozen=True):
 
 
 def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_verify: bool) -> str | None:
-    """Return why a unit cannot be verified, or None if it can."""
+    """Return why a unit cannot be verified, or None. `can_verify` is whether its driver supports verification."""
     receipt = observed.receipt if observed else None
     if receipt is None or observed is None:
         return NOT_DEPLOYED
@@ -143,6 +144,7 @@ def why_unverified(document: DesiredUnit, observed: ObservedUnit | None, *, can_
         return f"it is {document.lifecycle.value}"
     if observed.condition is not None:
         return f"it is {observed.condition.state.value}: {observed.condition.reason}"
+    # `has_attempt` means that the unit has been started again since its receipt.
     if receipt.execution_key != document.execution_key or has_attempt(document, observed):
         return phrased("its receipt is out of date", for_people="its latest changes are not deployed")
     return None if can_verify else f"it is {with_article(document.unit.kind)} that does not support verification"
@@ -163,7 +165,8 @@ def to_observations(look: ReceiptVerification, run: str) -> dict[ObservationType
     found = {ObservationType.DRIFT: observation(ObservationType.DRIFT, status, outcome.detail, drift_data)}
     if outcome.health is not None:
         found[ObservationType.HEALTH] = observation(ObservationType.HEALTH, outcome.health, "", {})
-    # `changed_attestations` stores declared attestations. If the unit declares none, the data is only for display.
+    # If the unit declares no attestations, the driver's are stored as an observation, only for display. Declared
+    # attestations have a separate document, which `changed_attestations` builds.
     if outcome.attestations and not declared_names(look.document.spec):
         found[ObservationType.ATTESTATIONS] = observation(
             ObservationType.ATTESTATIONS, "reported", "", dict(outcome.attestations)
@@ -233,7 +236,7 @@ def discard_outdated_results(
 
 
 def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
-    """Return the recorded drift of the units that could not be checked, such as after a failed repair."""
+    """Return the earlier drift's description for each unit that could not be checked, as after a failed repair."""
     unchecked = (row.unit for row in units if _is_unchecked(row, snapshot))
     return {name: drift for name in unchecked if (drift := drift_of(snapshot.observed.get(name), snapshot))}
 
@@ -262,7 +265,7 @@ def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnos
 
 def unconfirmed_drift_warning(environment: str, row: UnitReport, drift: str) -> Diagnostic:
     """Build NYL-VERIFY-DRIFT for drift that an earlier verification recorded."""
-    detail = "" if drift == DRIFTED else f" ({drift})"
+    detail = "" if drift == DRIFTED else f" ({drift})"  # drift without a description is just "drifted"
     cause = "the check failed" if row.verdict is Finding.ERROR else row.detail
     return Diagnostic(
         Code.VERIFY_DRIFT,
@@ -306,7 +309,7 @@ def with_pause(section: EnvironmentReport, environment: Environment, pause: Paus
     """Add the warning that the environment is paused."""
     name = section.environment
     fix = resume_step(environment)
-    if pause.current_commit is not None:
+    if pause.current_commit is not None:  # all units were deployed from the restored commit, or a later hotfix
         redeploy = command("reconcile", name, source=pause.current_commit[:12], no_destroy=True)
         fix = Sentence("to deploy the same commit again, run ", redeploy, "; to end the pause, ", fix)
     return replace(section, diagnostics=(*section.diagnostics, pause_warning(name, pause, fix)), pause=pause)
@@ -416,8 +419,8 @@ def _drift_fix(drifted: DriftedUnit) -> str:
     repair_step = execution_step(environment, unit, Stop(Cause.DRIFTED, lifted_by=required_options))
     verify = Phrase(Sentence(command("verify", environment)), in_workflow="the drift check")
     or_discard = Sentence("; to discard the change, revert it manually and run ", verify, " again, or ", repair_step)
-    # Suggest no hold here: no unrelated commit repairs the unit, and a hold would stop the environments that CI deploys
-    # after this one.
+    # With manual repair, no reconcile overwrites the change unasked, so it needs no hold. A hold would also stop the
+    # environments that CI deploys after this one.
     if drifted.repair is DriftRepair.MANUAL:
         return Sentence(_KEEP_CHANGE, or_discard)
     hold = command("hold", environment, unit=unit, reason=REASON)
