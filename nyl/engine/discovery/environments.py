@@ -57,33 +57,34 @@ def assign_environments(
     known_names = [*existing, chosen] if chosen else list(existing)
     deployments = with_environment_names(deployments, known_names)
     inferred = {each.environment for each in deployments} - {None}
+    if chosen:
+        deployments = _with_chosen_environment(deployments, chosen, inferred, is_searched)
+    if inferred:
+        return [each if each.environment else _in_default(each) for each in deployments]
+    return [replace(each, environment=chosen) for each in deployments]
+
+
+def _with_chosen_environment(
+    deployments: Sequence[RootDeployment],
+    chosen: str,
+    inferred: Collection[str | None],
+    is_searched: Callable[[str], bool],
+) -> Sequence[RootDeployment]:
+    """Apply -e to the deployments in the searched directory, unless they belong to several environments."""
     inferred_in_search = {each.environment for each in deployments if is_searched(each.directory)} - {None}
-    overridden = _overridden_environments(chosen, inferred, inferred_in_search)
-    assigned: list[RootDeployment] = []
-    for each in deployments:
-        if each.environment in overridden and is_searched(each.directory):
-            # `evidence` is what the environment was inferred from, and this one is not inferred.
-            assigned.append(replace(each, environment=chosen, evidence=""))
-        elif inferred and not each.environment:
-            assigned.append(_in_default(each))
-        else:
-            assigned.append(replace(each, environment=each.environment or chosen))
-    return assigned
+    if len(inferred_in_search) > 1:
+        return deployments
+    # `-e main live/prod` renames `prod` to `main`. But `dev` and `prod` are both well-known names, and therefore two
+    # environments, so `-e dev live/prod` keeps `prod`.
+    are_both_well_known = well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search)
+    keeps_inferred = chosen in inferred or are_both_well_known
 
+    def with_chosen(deployment: RootDeployment) -> RootDeployment:
+        if deployment.environment is not None and keeps_inferred:
+            return deployment
+        return replace(deployment, environment=chosen, evidence="")  # only an inferred environment has `evidence`
 
-def _overridden_environments(
-    chosen: str | None, inferred: Collection[str | None], inferred_in_search: Collection[str | None]
-) -> set[str | None]:
-    """Return the environments that -e replaces in the searched directory. None stands for "no environment"."""
-    if not chosen or len(inferred_in_search) > 1:
-        return set()
-    if chosen in inferred:
-        return {None}
-    # Two well-known names are two environments, so `-e dev live/prod` does not move `prod` to `dev`.
-    if well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search):
-        return {None}
-    # `-e main live/prod` gives another name to the only environment that was found.
-    return {None, *inferred_in_search}
+    return [with_chosen(each) if is_searched(each.directory) else each for each in deployments]
 
 
 def directory_for(workspace: Workspace, project: Project, what: Editable, names: Iterable[str]) -> str:
@@ -139,14 +140,15 @@ def placement_in(project: Project, name: str | None) -> TargetEnvironments:
     """
     environments = [project.environments[key] for key in sorted(project.environments)]
     if name is None and len(environments) > 1:
-        if selecting_unlabelled := [env for env in environments if env.selects({})]:
-            return TargetEnvironments(selecting_unlabelled, labels={})
+        if without_selector := [env for env in environments if env.selects({})]:
+            return TargetEnvironments(without_selector, labels={})
         message = "Every environment has a unitSelector, so none would select the generated units."
         raise NylError(
             Code.ENVIRONMENT_UNKNOWN, message, f"choose one with -e: {', '.join(sorted(project.environments))}"
         )
-    (chosen,) = select_environments(project.environments, project.groups, Selection((name or environments[0].name,)))
-    return TargetEnvironments([chosen], labels=chosen.match_labels, restricted_to=name)
+    selection = Selection(names=(name or environments[0].name,))
+    (environment,) = select_environments(project.environments, project.groups, selection)
+    return TargetEnvironments([environment], labels=environment.match_labels, restricted_to=name)
 
 
 def common_labels(placements: Sequence[TargetEnvironments]) -> Mapping[str, str] | None:
@@ -164,10 +166,11 @@ def _in_default(deployment: RootDeployment) -> RootDeployment:
     if deployment.production_directory is None:  # nothing suggests production
         return placed
     directory = deployment.production_directory or "."  # "" is the repository's root
-    assign = replace(command("discover", PRODUCTION, write=True), argument=shlex.quote(directory))
+    discover_as_production = replace(command("discover", PRODUCTION, write=True), argument=shlex.quote(directory))
+    discover_the_rest = command("discover", write=True)
     disabling_problem = question(
         f"Is {directory} production? Its path names no environment, so its units are in {DEFAULT}.",
-        Sentence("if it is, delete the generated files, then run ", assign, " and ", command("discover", write=True)),
+        Sentence("if it is, delete the generated files, then run ", discover_as_production, " and ", discover_the_rest),
     )
     return replace(placed, problems=(*placed.problems, disabling_problem))
 

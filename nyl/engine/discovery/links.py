@@ -116,7 +116,7 @@ class _Graph:
 
     def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
         """Add the unit's `after`, which is the order in `atlantis.yaml`. Return the unit without the omitted ones."""
-        accepted, reviews = self._add(unit, unit.after, is_declared_order=True)
+        accepted, reviews = self._add(unit, unit.after, reports_unavailable=True)
         return replace(with_reviews(unit, reviews), after=accepted)
 
     def with_state_dependencies(self, unit: ProposedUnit, owners: _Owners) -> ProposedUnit:
@@ -126,47 +126,53 @@ class _Graph:
         for environment, states in unit.remote_states.items():
             for block, location, state in states:
                 candidates = owners.get(state, ())
-                in_same_environment = [owner for owner in candidates if owner.environment == environment]
-                if len(in_same_environment) == 1:
-                    environments_by_producer[in_same_environment[0].unit].add(environment)
-                elif len(candidates) == 1:
-                    environments_by_producer[str(candidates[0])].add(environment)
+                producer = _producer_among(candidates, environment)
+                if producer is not None:
+                    environments_by_producer[producer].add(environment)
                 else:
                     fix = "if a unit manages that state, add it to spec.dependsOn with rerun: true"
-                    reviews.append(AdoptionProblem(f"{block} {_unmatched(state, candidates)}.", fix, location=location))
+                    problem = f"{block} {_why_unmatched(state, candidates)}."
+                    reviews.append(AdoptionProblem(problem, fix, location=location))
         # `depends_on` is one list for all of the unit's environments, so it has only the producers that they share.
         producers = sorted(environments_by_producer.keys() - {unit.name})
         shared = [name for name in producers if environments_by_producer[name] == set(unit.instances)]
-        accepted, omission_reviews = self._add(unit, shared, is_declared_order=False)
+        # An unavailable producer needs no review, because nyl derives the dependency once that unit exists.
+        accepted, omission_reviews = self._add(unit, shared, reports_unavailable=False)
         return replace(with_reviews(unit, (*reviews, *omission_reviews)), depends_on=accepted)
 
     def _add(
-        self, unit: ProposedUnit, producers: Iterable[str], *, is_declared_order: bool
+        self, unit: ProposedUnit, producers: Iterable[str], *, reports_unavailable: bool
     ) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
         """Add a unit's dependencies to `needs`. Return the producers that were added, and reviews about the others."""
         accepted = []
         reviews = []
         for producer in producers:
-            edges = {
-                f"{env}/{unit.name}": producer if "/" in producer else f"{env}/{producer}" for env in unit.instances
-            }
-            needs = {**self.needs, **{node: self.needs[node] | {other} for node, other in edges.items()}}
-            cycle = _cycle_in(needs, edges)
-            is_unknown = any(other not in needs for other in edges.values())
-            # A unit outside the -e or DIR of `nyl discover` is not enabled, so only another such unit may depend on it.
-            is_left_out = unit.is_selected and not self._unselected.isdisjoint(edges.values())
-            if cycle:
+            edges = {f"{environment}/{unit.name}": _absolute(producer, environment) for environment in unit.instances}
+            extended_needs = {**self.needs, **{node: self.needs[node] | {needed} for node, needed in edges.items()}}
+            if cycle := _cycle_in(extended_needs, edges):
                 problem = f"The dependency on {producer} was omitted to avoid the cycle {' → '.join(cycle)}."
                 reviews.append(AdoptionProblem(problem, "check the order of these units in spec.dependsOn"))
-            elif is_unknown or is_left_out:
-                if not is_declared_order:
-                    continue  # nyl derives the dependency once that unit exists
+            elif all(self._is_available(needed, unit) for needed in edges.values()):
+                self.needs = extended_needs
+                accepted.append(producer)
+            elif reports_unavailable:
                 problem = f"The dependency on {producer} was omitted, because that unit is not being generated."
                 reviews.append(AdoptionProblem(problem, "add it to spec.dependsOn once it exists"))
-            else:
-                self.needs = needs
-                accepted.append(producer)
         return tuple(accepted), reviews
+
+    def _is_available(self, producer_node: str, consumer: ProposedUnit) -> bool:
+        # A unit outside the -e or DIR of `nyl discover` is not enabled, so only another such unit may depend on it.
+        if consumer.is_selected and producer_node in self._unselected:
+            return False
+        return producer_node in self.needs
+
+
+def _producer_among(owners: Sequence[StateProducer], environment: str) -> str | None:
+    """Choose the only owner in the reader's environment, as `db`, or else the only owner at all, as `prod/db`."""
+    in_same_environment = [owner for owner in owners if owner.environment == environment]
+    if len(in_same_environment) == 1:
+        return in_same_environment[0].unit
+    return str(owners[0]) if len(owners) == 1 else None
 
 
 def _cycle_in(needs: Mapping[str, set[str]], new_edges: Mapping[str, str]) -> Sequence[str]:
@@ -187,6 +193,10 @@ def _by_environment(needs: Mapping[str, set[str]]) -> dict[str, set[str]]:
 
 def _nodes(unit: ProposedUnit) -> list[str]:
     return [f"{environment}/{unit.name}" for environment in unit.instances]
+
+
+def _absolute(producer: str, environment: str) -> str:
+    return producer if "/" in producer else f"{environment}/{producer}"
 
 
 def _relative(node: str, origin: str) -> str:
@@ -210,7 +220,7 @@ def _owners_of(unit: ProposedUnit) -> list[StateProducer]:
     ]
 
 
-def _unmatched(state: str | None, candidates: Sequence[StateProducer]) -> str:
+def _why_unmatched(state: str | None, candidates: Sequence[StateProducer]) -> str:
     if state is None:
         return "reads a state whose location cannot be determined statically"
     if candidates:
@@ -223,12 +233,13 @@ def _unmatched(state: str | None, candidates: Sequence[StateProducer]) -> str:
 def _shared_state_reviews(
     unit: ProposedUnit, owners: _Owners, proposals: Sequence[ProposedUnit]
 ) -> Iterator[AdoptionProblem]:
-    for own in _owners_of(unit):
-        if own.state is None:
+    for owner_in_environment in _owners_of(unit):
+        state = owner_in_environment.state
+        if state is None:
             sharing = _owners_with_same_settings(unit, proposals)
         else:
             # Placeholder names collide where the real workspaces do not, so they are not checked for conflicts.
-            sharing = [owner for owner in owners.get(own.state, ()) if not owner.is_placeholder]
+            sharing = [owner for owner in owners.get(state, ()) if not owner.is_placeholder]
         environments = [owner.environment for owner in sharing]
         if len({owner.unit for owner in sharing}) > 1:
             fix = "give each unit its own spec.backend or spec.workspace, or enable only one of them"

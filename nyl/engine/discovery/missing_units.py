@@ -26,6 +26,22 @@ _Search = Callable[[SourceTree, Callable[[str], bool]], Mapping[str, Location]]
 """A driver's search. It returns the deployable directories for which its second argument, `lacks_unit`, is true."""
 
 
+class _LazySet:
+    """The items of an iterator, which is read only as far as a lookup needs."""
+
+    def __init__(self, items: Iterator[str]) -> None:
+        self._unread = items
+        self._read: set[str] = set()
+
+    def __contains__(self, item: str) -> bool:
+        while item not in self._read:
+            next_item = next(self._unread, None)
+            if next_item is None:
+                return False
+            self._read.add(next_item)
+        return True
+
+
 def missing_unit_warnings(
     workspace: Workspace, project: Project, tree: SourceTree, units: Iterable[RenderedUnit]
 ) -> Iterator[Diagnostic]:
@@ -50,17 +66,10 @@ def undeclared_directories(
             unit_by_search[analysis.undeclared] = unit
     sources = AnalyzedSources(project, tree, workspace.driver_of, workspace)
     # Most projects declare every directory in their first environment, so the others are rendered on demand.
-    unread = _declared_directories(workspace, sources)
-    read_so_far: set[str] = set()
+    declared = _LazySet(_declared_directories(workspace, sources))
 
     def lacks_unit(directory: str) -> bool:
-        """Read more declared directories, until this one is found or none is left."""
-        while directory not in read_so_far:
-            declared = next(unread, None)
-            if declared is None:
-                return not is_in_other_project(project, tree, directory)
-            read_so_far.add(declared)
-        return False
+        return directory not in declared and not is_in_other_project(project, tree, directory)
 
     missing: dict[str, Location] = {}
     for search, unit in unit_by_search.items():
@@ -86,14 +95,14 @@ def _warning(missing: Mapping[str, Location], *, can_discover: bool) -> Diagnost
 def _declared_directories(workspace: Workspace, sources: AnalyzedSources) -> Iterator[str]:
     """Yield the directories of the enabled units, and then those of the units that are not enabled anywhere."""
     project = sources.project
-    enabled = set()
+    enabled_locations = set()
     for environment in project.environments.values():
         ignored_errors = Problems()
         for unit in project.render_adding(environment, ignored_errors).units.values():
-            enabled.add(unit.location)
+            enabled_locations.add(unit.location)
             if (directory := sources.directory(unit)) is not None:
                 yield directory
-    never_enabled = (each for each in project.units if each.location not in enabled)
+    never_enabled = (each for each in project.units if each.location not in enabled_locations)
     yield from _directories_even_if_disabled(workspace, sources, never_enabled)
 
 

@@ -44,10 +44,10 @@ def secret_lists(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator
     for file, in_file in groupby(ordered, attrgetter("location.file")):
         workflow = _parse(tree.read(file) or b"")
         name_by_job = {job: name for name, job in _fields(workflow, "jobs").items()}
-        parameters = {name.lower() for name in _fields(workflow, "on", "workflow_call", "secrets")}
-        for job, group in _groups(list(in_file), parts=list(name_by_job.keys())):
-            if toml := "".join(_toml_lists(group, parameters)):
-                description = _describe(name_by_job[job], job) if job else ""
+        caller_secrets = {name.lower() for name in _fields(workflow, "on", "workflow_call", "secrets")}
+        for job, group in _groups_by_job(list(in_file), jobs=list(name_by_job)):
+            if toml := "".join(_toml_lists(group, caller_secrets)):
+                description = _describe_job(name_by_job[job], job) if job else ""
                 headings_by_toml.setdefault(toml, []).append(f"{group[0].location}{description}")
                 uses_github_environment |= "environment" in _fields(job)
     if text := _with_headings(headings_by_toml):
@@ -67,38 +67,52 @@ def _with_headings(headings_by_toml: Mapping[str, Sequence[str]]) -> str:
     return text
 
 
-def _describe(name: str, job: yaml.Node) -> str:
+def _describe_job(name: str, job: yaml.Node) -> str:
     environment = _fields(job, "environment").get("name") or _fields(job).get("environment")
     if isinstance(environment, yaml.ScalarNode):
         return f", job {name}, environment: {environment.value}"
     return f", job {name}"
 
 
-def _groups(
-    variables: Sequence[JobVariable], parts: Sequence[yaml.Node]
+def _groups_by_job(
+    variables: list[JobVariable], jobs: Sequence[yaml.Node]
 ) -> Iterator[tuple[yaml.Node | None, list[JobVariable]]]:
-    """Divide variables into one group per list, and yield each group with its part. Without parts, that is None.
-
-    `parts` are a workflow's jobs, or a job's steps. Each part also inherits the variables outside all parts.
-    """
-    if not parts:
-        yield from ((None, group) for group in _unambiguous(variables))
+    """Divide a file's variables into one group per list. Yield each group with its job, or None if there are none."""
+    if not jobs:
+        yield from ((None, group) for group in _with_conflicts_apart(variables))
         return
-    by_part = {part: [each for each in variables if each.location.line in _lines(part)] for part in parts}
-    inherited = [each for each in variables if not any(each in own for own in by_part.values())]
-    for part, own in by_part.items():
+    for job, in_job in _variables_by_block(variables, jobs).items():
+        for group in _without_conflicts(in_job, job):
+            yield job, group
+
+
+def _variables_by_block(
+    variables: Sequence[JobVariable], blocks: Sequence[yaml.Node]
+) -> dict[yaml.Node, list[JobVariable]]:
+    """Return the variables of each job or step: its own, and those that it inherits, as from a workflow's `env`."""
+    own_by_block = {block: [each for each in variables if each.location.line in _lines(block)] for block in blocks}
+    inherited = [each for each in variables if not any(each in own for own in own_by_block.values())]
+    by_block: dict[yaml.Node, list[JobVariable]] = {}
+    for block, own in own_by_block.items():
         overridden = {each.exported_name for each in own}
-        group = [*own, *(each for each in inherited if each.exported_name not in overridden)]
-        if _conflicting(group):
-            # One job may deploy several environments. Each step then gets a list, whose heading still names the job.
-            for _step, step_group in _groups(group, parts=_steps(part)):
-                yield part, step_group
-        else:
-            yield part, group
+        by_block[block] = [*own, *(each for each in inherited if each.exported_name not in overridden)]
+    return by_block
 
 
-def _unambiguous(variables: Sequence[JobVariable]) -> Iterator[list[JobVariable]]:
-    """List conflicting assignments separately, so that no list mixes the secrets of two environments."""
+def _without_conflicts(variables: list[JobVariable], block: yaml.Node) -> Iterator[list[JobVariable]]:
+    """Divide the variables of a job or step, so that no list mixes the secrets of two environments."""
+    if not _conflicting(variables):
+        yield variables
+    elif steps := _steps(block):
+        # One job may deploy several environments. Each step then gets a list, whose heading still names the job.
+        for step, in_step in _variables_by_block(variables, steps).items():
+            yield from _without_conflicts(in_step, step)
+    else:
+        yield from _with_conflicts_apart(variables)
+
+
+def _with_conflicts_apart(variables: Sequence[JobVariable]) -> Iterator[list[JobVariable]]:
+    """Yield the variables without a conflict as one group, and each other variable as a group of its own."""
     conflicting = _conflicting(variables)
     yield [each for each in variables if each.exported_name not in conflicting]
     yield from ([each] for each in variables if each.exported_name in conflicting)
@@ -141,12 +155,12 @@ def _lines(node: yaml.Node) -> range:
     return range(node.start_mark.line + 1, last + 1)
 
 
-def _toml_lists(variables: Sequence[JobVariable], parameters: Collection[str]) -> Iterator[str]:
+def _toml_lists(variables: Sequence[JobVariable], caller_secrets: Collection[str]) -> Iterator[str]:
     """Yield `secrets = [...]` and `variables = [...]`, each after a newline. Skip what they cannot pass on."""
     sources = {each.exported_name: each.source for each in variables if each.source and each.is_listable}
     for context, key in _KEY_BY_CONTEXT.items():
         entries = [
-            f"  {_entry(name, source, parameters)}\n"
+            f"  {_entry(name, source, caller_secrets)}\n"
             for name, source in sorted(sources.items())
             if source.startswith(f"{context}.")
         ]
@@ -154,10 +168,10 @@ def _toml_lists(variables: Sequence[JobVariable], parameters: Collection[str]) -
             yield f"\n{key} = [\n{''.join(entries)}]"
 
 
-def _entry(name: str, source: str, parameters: Collection[str]) -> str:
-    """Return a list's line. `parameters` are the secrets that a reusable workflow declares, in lower case."""
+def _entry(name: str, source: str, caller_secrets: Collection[str]) -> str:
+    """Return a list's line. `caller_secrets` are the secrets that a reusable workflow declares, in lower case."""
     context, _, name_on_github = source.partition(".")
-    if context == "secrets" and name_on_github.lower() in parameters:
+    if context == "secrets" and name_on_github.lower() in caller_secrets:
         # nyl.toml rejects the placeholder, so it cannot be overlooked.
         return f'"{name}=<the secret that the caller passes as {name_on_github}>",'
     return f'"{name}",' if name.upper() == name_on_github.upper() else f'"{name}={name_on_github}",'

@@ -11,7 +11,7 @@ import re
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any
 
 from nyl.core.yaml.io import dump
 from nyl.engine.discovery.fallbacks import as_template, fallback
@@ -31,8 +31,6 @@ _WORD = re.compile(r"(?:`[^`]*`|\S)+")
 _COMMENT_WIDTH = 118
 _ANY_OTHER = "*"
 """The key of a fallback among the environments' names. It is added last, so that it becomes the `else` branch."""
-_NO_FALLBACKS: Final = None
-"""Passed as `parent` in place of a path in the spec."""
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
@@ -47,7 +45,7 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
     specs = {_first_environment(each): _spec(each) for each in units}
     # A unit that is not restricted has one spec, which is already meant for every environment.
-    text += fields_yaml(specs, parent="" if placement.restricted_to else _NO_FALLBACKS)
+    text += fields_yaml(specs, adds_fallbacks=bool(placement.restricted_to))
     if placement.restricted_to is not None:
         return text + _enabled_line(units)
     return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
@@ -60,11 +58,11 @@ def _enabled_line(units: Sequence[ProposedUnit]) -> str:
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
     disabled = [name for name in is_enabled_in if not is_enabled_in[name]]
     if not enabled:
-        never = _native(f"false and {_is_in(disabled)}")
+        never = _typed_template(f"false and {_is_in(disabled)}")
         return f"  enabled: {never}  # Remove `false and` after the review.\n"
     waiting = ", ".join(f'"{name}"' for name in disabled)
     comment = f"  # Add {waiting} after the review." if waiting else ""
-    return f"  enabled: {_native(_is_in(enabled))}{comment}\n"
+    return f"  enabled: {_typed_template(_is_in(enabled))}{comment}\n"
 
 
 def _first_environment(unit: ProposedUnit) -> str:
@@ -81,7 +79,7 @@ def enabled_environments(text: str) -> list[str] | None:
 def with_enabled_environment(text: str, environment: str) -> str:
     """Add an environment to a file's `enabled` line."""
     names = sorted({*(enabled_environments(text) or ()), environment})
-    return _ENABLED.sub(f"  enabled: {_native(_is_in(names))}", text)
+    return _ENABLED.sub(f"  enabled: {_typed_template(_is_in(names))}", text)
 
 
 def _comments(units: Sequence[ProposedUnit]) -> Iterator[str]:
@@ -125,72 +123,78 @@ def _dependency(producer: str) -> dict[str, Any]:
     return {"unit": target.unit, **({"environment": target.environment} if target.environment else {})}
 
 
-def _field(field: str, values: Mapping[str, Any], parent: str | None) -> str:
-    """Return a field as a constant, as a template of the environment's name, or with one branch for each value.
-
-    `values` has the field's value in each environment.
-    """
-    if parent is not None and (fallback_template := fallback(parent + field, values)):
-        # Jinja does not render a placeholder inside a literal, so those values all keep their branch.
-        needs_literals = isinstance(fallback_template, str) and not all(map(_is_inline, values.values()))
-        own_branches = values if needs_literals else values_not_produced_by(fallback_template, values)
-        return _branched_field(field, {**own_branches, _ANY_OTHER: fallback_template}, _NO_FALLBACKS)
-    first = next(iter(values.values()))
-    if all(value == first for value in values.values()):
-        return _lines(field, first)
-    for environment, value in values.items():
-        with_name_placeholder = as_template(value, environment)
-        if not values_not_produced_by(with_name_placeholder, values):
-            return _lines(field, with_name_placeholder)
-    return _branched_field(field, values, parent)
-
-
-def _branched_field(field: str, values: Mapping[str, Any], parent: str | None) -> str:
-    """Place the branches inside the field, because a repeated key would be invalid YAML before templating."""
-    if values.keys() == {_ANY_OTHER}:
-        return _lines(field, values[_ANY_OTHER])
-    key = dump({field: 0}).removesuffix(" 0\n")  # `field:`, in quotes if YAML needs them
-    # In mappings, each nested field has its own branches.
-    if all(value and isinstance(value, Mapping) for value in values.values()):
-        nested = _NO_FALLBACKS if parent is None else f"{parent}{field}."
-        return f"{key}\n{fields_yaml(values, nested)}"
-    # The items of lists are between comment lines, such as `# {% if ... %}` and `# {% else %}`.
-    if all(value and isinstance(value, list) for value in values.values()):
-        items = {name: dump(value) for name, value in values.items()}
-        return f"{key}\n" + _branches(items, "# {% ", " %}\n")
-    # Plain strings become `'{% if ... %}small{% else %}large{% endif %}'`.
-    if all(map(_is_inline, values.values())):
-        return f"{key} {_template(_branches(values, '{% ', ' %}'))}\n"
-    # Anything else becomes `'{{ (1 if ... else 3) | native }}'`, which keeps the value's type.
-    literals = {name: _literal(value) for name, value in values.items()}
-    *conditional, (else_literal, _) = _grouped(literals)
-    choices = "".join(f"{literal} if {_is_in(names)} else " for literal, names in conditional)
-    return f"{key} {_native(choices + else_literal)}\n"
-
-
-def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], parent: str | None = "") -> str:
+def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], prefix: str = "", *, adds_fallbacks: bool = True) -> str:
     """Return one indented template that renders to each environment's mapping.
 
-    `parent` is the mappings' path in the spec, such as `source.`, by which the fields that need a fallback are found.
+    `prefix` is the mappings' path in the spec, such as `source.`. A field's path decides whether it needs a fallback.
     """
     text = ""
     for field in dict.fromkeys(field for mapping in mappings.values() for field in mapping):
         values = {name: mapping[field] for name, mapping in mappings.items() if field in mapping}
-        lines = _field(field, values, parent)
-        if len(values) < len(mappings):
-            lines = f"# {{% if {_is_in(list(values))} %}}\n{lines}# {{% endif %}}\n"
-        text += lines
+        if adds_fallbacks and (fallback_value := fallback(prefix + field, values)):
+            lines = _field_with_fallback(field, values, fallback_value)
+        else:
+            lines = _unbranched_field(field, values) or _branched_field(field, values, prefix, adds_fallbacks)
+        is_in_all_environments = len(values) == len(mappings)
+        text += lines if is_in_all_environments else f"# {{% if {_is_in(list(values))} %}}\n{lines}# {{% endif %}}\n"
     return textwrap.indent(text, "  ")
 
 
-def _branches(texts: Mapping[str, str], start: str, end: str) -> str:
+def _field_with_fallback(field: str, values: Mapping[str, Any], fallback_value: Any) -> str:
+    """Return a field whose last branch is the fallback, a value such as `envs/{{ environment.metadata.name }}`."""
+    if isinstance(fallback_value, str) and not all(map(_is_inline, values.values())):
+        # The branches will be Jinja literals, in which the fallback's `{{ ... }}` is not rendered. Each environment
+        # therefore keeps its own branch.
+        own_branches = values
+    else:
+        own_branches = values_not_produced_by(fallback_value, values)
+    if not own_branches:
+        return _plain_field(field, fallback_value)
+    return _branched_field(field, {**own_branches, _ANY_OTHER: fallback_value}, prefix="", adds_fallbacks=False)
+
+
+def _unbranched_field(field: str, values: Mapping[str, Any]) -> str | None:
+    """Return a field whose values are equal, or differ only in the environment's name. Otherwise, return None."""
+    first = next(iter(values.values()))
+    if all(value == first for value in values.values()):
+        return _plain_field(field, first)
+    for environment, value in values.items():
+        with_name_placeholder = as_template(value, environment)
+        if not values_not_produced_by(with_name_placeholder, values):
+            return _plain_field(field, with_name_placeholder)
+    return None
+
+
+def _branched_field(field: str, values: Mapping[str, Any], prefix: str, adds_fallbacks: bool) -> str:
+    """Place the branches inside the field, because a repeated key would be invalid YAML before templating."""
+    key = dump({field: 0}).removesuffix(" 0\n")  # `field:`, in quotes if YAML needs them
+    # In mappings, each nested field has its own branches.
+    if all(value and isinstance(value, Mapping) for value in values.values()):
+        nested = fields_yaml(values, f"{prefix}{field}.", adds_fallbacks=adds_fallbacks)
+        return f"{key}\n{nested}"
+    # The items of lists are between comment lines, such as `# {% if ... %}` and `# {% else %}`.
+    if all(value and isinstance(value, list) for value in values.values()):
+        items = {name: dump(value) for name, value in values.items()}
+        return f"{key}\n" + _branches(items, tag_start="# {% ", tag_end=" %}\n")
+    # Plain strings become `'{% if ... %}small{% else %}large{% endif %}'`.
+    if all(map(_is_inline, values.values())):
+        inline_branches = _branches(values, tag_start="{% ", tag_end=" %}")
+        return f"{key} {_quoted_template(inline_branches)}\n"
+    # Anything else becomes `'{{ (1 if ... else 3) | native }}'`, which keeps the value's type.
+    literals = {name: _literal(value) for name, value in values.items()}
+    *conditional, (else_literal, _) = _grouped(literals)
+    choices = "".join(f"{literal} if {_is_in(names)} else " for literal, names in conditional)
+    return f"{key} {_typed_template(choices + else_literal)}\n"
+
+
+def _branches(texts: Mapping[str, str], tag_start: str, tag_end: str) -> str:
     # The last branch has no condition, because a unit must also be valid where it is disabled.
-    *conditional, (last, _) = _grouped(texts)
-    text = "".join(
-        f"{start}{'elif' if index else 'if'} {_is_in(names)}{end}{branch}"
-        for index, (branch, names) in enumerate(conditional)
-    )
-    return f"{text}{start}else{end}{last}{start}endif{end}"
+    *conditional, (else_branch, _) = _grouped(texts)
+    text = ""
+    for index, (branch, environments) in enumerate(conditional):
+        keyword = "elif" if index else "if"
+        text += f"{tag_start}{keyword} {_is_in(environments)}{tag_end}{branch}"
+    return f"{text}{tag_start}else{tag_end}{else_branch}{tag_start}endif{tag_end}"
 
 
 def _grouped(texts: Mapping[str, str]) -> list[tuple[str, list[str]]]:
@@ -216,19 +220,19 @@ def _literal(value: Any) -> str:
     return "none" if value is None else json.dumps(value, ensure_ascii=False).replace("'", "\\u0027")
 
 
-def _lines(field: str, value: Any) -> str:
+def _plain_field(field: str, value: Any) -> str:
     # The workspace can be the user's template from --workspace, in whose tags `dump` would escape the quotes.
     if field == "workspace" and _is_inline(value):
-        return f"workspace: {_template(value)}\n"
+        return f"workspace: {_quoted_template(value)}\n"
     return dump({field: value})
 
 
-def _template(text: str) -> str:
+def _quoted_template(text: str) -> str:
     # Templates are rendered before the YAML is parsed, so quotes inside their tags must not be escaped.
     return f">-\n  {text}" if "'" in text else f"'{text}'"
 
 
-def _native(expression: str) -> str:
+def _typed_template(expression: str) -> str:
     return f"'{{{{ ({expression}) | native }}}}'"
 
 

@@ -33,6 +33,7 @@ from nyl.project.loading.discovery import Project
 from nyl.project.resources import Environment, EnvironmentSource
 from nyl.project.templating.units import rendered_unit
 from nyl.project.units import RenderedUnit, UnitDocument
+from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import SUFFIXES
 from nyl.units.terraform.analysis.terragrunt.directories import STACK_FILE, StackUnit, missing_stack_units, stack_units
 
@@ -124,27 +125,35 @@ def unplanned_root_warnings(changes: ChangedFiles, planned: Collection[str]) -> 
 
     `planned` are the environments of the plan that gets the warnings. Raises the errors of the changed project.
     """
-    workspace = changes.workspace
-    commit = changes.commit
-    project = workspace.project_at(commit)
-    instances = list(_instances(workspace, AnalyzedSources.at(workspace, project, commit)))
+    project = changes.workspace.project_at(changes.commit)
+    instances = list(_instances(changes.workspace, project, changes.commit))
+    yield from _disabled_root_warnings(project, instances, changes, planned)
+    yield from _undeclared_root_warnings(project, instances, changes)
+    yield from _stack_warnings(project, instances, changes)
+
+
+def _disabled_root_warnings(
+    project: Project, instances: Sequence[_Instance], changes: ChangedFiles, planned_environments: Collection[str]
+) -> Iterator[Diagnostic]:
     by_directory = defaultdict[str, list[_Instance]](list)
     for instance in instances:
         by_directory[instance.directory].append(instance)
     for directory in filter(changes.has_directory, sorted(by_directory.keys() - changes.deleted_modules)):
-        by_unit = defaultdict[Location, list[_Instance]](list)
+        by_declaration = defaultdict[Location, list[_Instance]](list)
         for instance in _with_unplanned_changes(by_directory[directory], changes):
-            by_unit[instance.document.location].append(instance)
-        for group in by_unit.values():
-            yield from _disabled_warnings(project, group, planned)
+            by_declaration[instance.document.location].append(instance)
+        for of_one_unit in by_declaration.values():
+            yield from _disabled_unit_warnings(project, of_one_unit, planned_environments)
 
+
+def _undeclared_root_warnings(
+    project: Project, instances: Sequence[_Instance], changes: ChangedFiles
+) -> Iterator[Diagnostic]:
     units = [instance.unit for instance in instances]
-    tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
-    for directory, location in sorted(undeclared_directories(workspace, project, tree, units).items()):
+    tree = _tree_at(changes.workspace, changes.commit)
+    for directory, location in sorted(undeclared_directories(changes.workspace, project, tree, units).items()):
         if changes.in_directory(directory):
             yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
-
-    yield from _stack_warnings(project, instances, changes)
 
 
 def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> Iterator[Diagnostic]:
@@ -156,21 +165,20 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     if not changes.deleted_modules and not removed_block_directories:
         return
     workspace = changes.workspace
-    base = changes.base
-    project = workspace.project_at(base)
-    before = list(_instances(workspace, AnalyzedSources.at(workspace, project, base)))
-    tree = workspace.content(base).source_tree(workspace.objects, workspace.cache)
-    roots = {each.directory for each in before}
-    roots.update(undeclared_directories(workspace, project, tree, [each.unit for each in before]))
-    generated = _generated_roots(removed_block_directories, roots)
-    roots |= generated
-    deleted = changes.deleted_modules | generated
-    remaining = _remaining_units(changes, deleted)
-    for each in before:
+    old_project = workspace.project_at(changes.base)
+    old_instances = list(_instances(workspace, old_project, changes.base))
+    old_units = [each.unit for each in old_instances]
+    old_roots = {each.directory for each in old_instances}
+    old_roots.update(undeclared_directories(workspace, old_project, _tree_at(workspace, changes.base), old_units))
+
+    removed_stack_roots = _generated_roots(removed_block_directories, old_roots)
+    deleted_roots = (old_roots & changes.deleted_modules) | removed_stack_roots
+    moved_or_failing = _moved_or_failing_units(changes, deleted=changes.deleted_modules | removed_stack_roots)
+    for each in old_instances:
         has_teardown = each.is_planned and each.environment.name not in stateless
-        if has_teardown or (each.document.name, each.environment.name) in remaining:
-            roots.discard(each.directory)
-    for directory in sorted(roots & deleted):
+        if has_teardown or (each.document.name, each.environment.name) in moved_or_failing:
+            deleted_roots.discard(each.directory)
+    for directory in sorted(deleted_roots):
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
         fix = "unless the root has moved or its resources should stay, destroy them before you merge"
         yield Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING)
@@ -185,22 +193,22 @@ def _generated_roots(block_directories: Collection[str], known_roots: Collection
     return generated
 
 
-def _remaining_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
+def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
     """Return the name and environment of each unit whose former directory needs no warning, although it is deleted."""
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
-    remaining = set[tuple[str, str]]()
-    for each in _instances(workspace, AnalyzedSources.at(workspace, project, changes.commit)):
+    units = set[tuple[str, str]]()
+    for each in _instances(workspace, project, changes.commit):
         # Either the root has moved with its unit, or the unit is enabled and its plan fails without the module.
         has_module = each.directory not in deleted and changes.has_directory(each.directory)
         if has_module or each.is_planned:
-            remaining.add((each.document.name, each.environment.name))
-    return remaining
+            units.add((each.document.name, each.environment.name))
+    return units
 
 
 def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
     """Yield a warning for each changed stack file that has a block which no unit generates."""
-    changed = _unplanned_stacks(project, changes)
+    changed = _changed_stack_files(project, changes)
     if not changed:
         return
     blocks = _stack_blocks(project, changes.workspace, changes.commit)
@@ -229,7 +237,7 @@ def _removed_block_directories(changes: ChangedFiles) -> set[str]:
         return set()
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
-    changed = _unplanned_stacks(project, changes)
+    changed = _changed_stack_files(project, changes)
     after = [PurePosixPath(block.directory) for block in _stack_blocks(project, workspace, changes.commit)]
     removed = set()
     for block in _stack_blocks(project, workspace, changes.base):
@@ -243,13 +251,13 @@ def _removed_block_directories(changes: ChangedFiles) -> set[str]:
 
 def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[StackUnit]:
     """Return the blocks of a commit's stack files, without those of other projects."""
-    tree = workspace.content(commit).source_tree(workspace.objects, workspace.cache)
+    tree = _tree_at(workspace, commit)
     files = [path for path, _ in workspace.listing(commit).ending_with([STACK_FILE])]
     blocks = stack_units(tree, files)
     return [each for each in blocks if not is_in_other_project(project, tree, posixpath.dirname(each.stack_files[0]))]
 
 
-def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
+def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
     """Return the changed stack files, except the inputs of a unit such as a Command, which may deploy a whole stack."""
     changed = changes.named(STACK_FILE)
     if not changed:
@@ -264,12 +272,12 @@ def _unplanned_stacks(project: Project, changes: ChangedFiles) -> set[str]:
     return changed
 
 
-def _instances(workspace: Workspace, sources: AnalyzedSources) -> Iterator[_Instance]:
+def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
     """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
 
     A unit whose directory is in a pinned revision, and not in the commit itself, is skipped.
     """
-    project = sources.project
+    sources = AnalyzedSources.at(workspace, project, commit)
     enabled = {name: project.render_adding(each, Problems()).units for name, each in project.environments.items()}
     for document in project.units:
         driver = workspace.kinds.driver(document.api_version, document.kind)
@@ -312,25 +320,25 @@ def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFile
             yield instance
 
 
-def _disabled_warnings(
+def _disabled_unit_warnings(
     project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
 ) -> Iterator[Diagnostic]:
     """Yield the warning about one unit and directory, unless the plan of another environment has it."""
     first = group[0]
     document = first.document
-    value = enabled_value(project.spec_text(document))
+    enabled_text = enabled_value(project.spec_text(document))
     # Prefer the environments that `enabled` or the path names, so that production's root is not enabled in `dev`.
-    names = intended_environments(value, first.directory, sorted(each.environment.name for each in group))
-    if all(_has_separate_plan(project, name, planned_environments) for name in names):
+    environments = intended_environments(enabled_text, first.directory, sorted(each.environment.name for each in group))
+    if all(_has_separate_plan(project, name, planned_environments) for name in environments):
         return
     edits = []
     if not first.is_selected:
-        labels = project.environments[names[0]].match_labels
+        labels = project.environments[environments[0]].match_labels
         entries = ", ".join(f'{key}: "{label}"' for key, label in labels.items())
         edits.append(f"add `{{{entries}}}` to `metadata.labels`")
     if not first.unit.enabled:
-        edits.append(enabling_edit(value, names))
-    cause = f"unit {document.name} is not enabled in {enumerated(names)}"
+        edits.append(enabling_edit(enabled_text, environments))
+    cause = f"unit {document.name} is not enabled in {enumerated(environments)}"
     fix = f"to plan it, check the unit's settings in `{document.location.file}`, then {' and '.join(edits)}"
     yield _warning(first.directory, cause, fix, document.location)
 
@@ -351,6 +359,10 @@ def _undeclared_warning(directory: str, location: Location, *, can_discover: boo
 def _warning(directory: str, cause: str, fix: str, location: Location) -> Diagnostic:
     message = f"This pull request changes `{directory or '.'}`, but nyl does not plan it, because {cause}."
     return Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=location)
+
+
+def _tree_at(workspace: Workspace, commit: str) -> SourceTree:
+    return workspace.content(commit).source_tree(workspace.objects, workspace.cache)
 
 
 def _differing(before: _Files, after: _Files) -> set[str]:

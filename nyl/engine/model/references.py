@@ -108,14 +108,14 @@ def read_references(
     """
     for pointer, key, intended in _misspelt(unit.spec):
         report(_invalid(unit, pointer, f"has the unknown key `{key}`", f"did you mean `{intended}`?"))
-    return _read(unit, fields, report, _KEY, _parse)
+    return _read_with_key(unit, fields, report, _KEY, _parse_unit_reference)
 
 
 def read_promotion_references(
     unit: RenderedUnit, fields: Sequence[str], report: Callable[[NylError], None]
 ) -> Iterator[PromotionReference]:
     """Like `read_references`, for `fromPromotion`. Only `read_references` reports misspelt keys."""
-    return _read(unit, fields, report, _PROMOTION_KEY, _parse_promotion)
+    return _read_with_key(unit, fields, report, _PROMOTION_KEY, _parse_promotion_reference)
 
 
 def is_reference(value: object) -> TypeGuard[Mapping[str, Any]]:
@@ -286,8 +286,8 @@ def unit_edges(
         labels.setdefault(str(reference.producer.seen_from(environment)), []).append(_label(reference))
     for address in depends_on:
         labels.setdefault(str(address.seen_from(environment)), [])
-    for producer, read in sorted(labels.items()):
-        yield Edge(producer, unit, ", ".join(sorted(set(read))))
+    for producer, values_read in sorted(labels.items()):
+        yield Edge(producer, consumer=unit, label=", ".join(sorted(set(values_read))))
 
 
 def dependency_order(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
@@ -420,7 +420,7 @@ def _invalid(unit: RenderedUnit, pointer: str, problem: str, fix: str) -> NylErr
     )
 
 
-def _read(
+def _read_with_key(
     unit: RenderedUnit,
     fields: Sequence[str],
     report: Callable[[NylError], None],
@@ -430,7 +430,7 @@ def _read(
     if not _has_key(unit.spec, key):
         return
     fields = (*fields, *COMMON_REFERENCE_FIELDS)
-    for pointer, written in _walk(unit.spec, ""):
+    for pointer, written in _written_references(unit.spec, ""):
         if key not in written:
             continue
         if not any(lies_in(pointer, field) for field in fields):
@@ -457,18 +457,18 @@ def _has_key(value: object, key: str) -> bool:
     return isinstance(value, list) and any(_has_key(item, key) for item in value)
 
 
-def _walk(value: object, pointer: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
+def _written_references(value: object, pointer: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
     if is_reference(value):
         yield pointer, value
     elif isinstance(value, Mapping):
         for key, item in value.items():
-            yield from _walk(item, join(pointer, key))
+            yield from _written_references(item, join(pointer, key))
     elif isinstance(value, list):
         for index, item in enumerate(value):
-            yield from _walk(item, join(pointer, index))
+            yield from _written_references(item, join(pointer, index))
 
 
-def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Reference:
+def _parse_unit_reference(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Reference:
     body = written[_KEY]
     example = f"write {{{_KEY}: {{unit: <name>, output: <output>}}}} or {{unit: <name>, artifact: <name>, pointer: /…}}"
     if len(written) != 1 or not isinstance(body, Mapping):
@@ -479,12 +479,7 @@ def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Refe
     # `published` needs only the producer's receipt, and `attested` also needs all of its attestations to pass.
     if body.get("evidence", "published") not in ("published", "attested"):
         raise _invalid(unit, pointer, f"has the unknown evidence {body['evidence']!r}", "use `published` or `attested`")
-    has_unknown_fields = not _FIELDS.issuperset(body)
-    all_strings = all(isinstance(value, str) for key, value in body.items() if key != "attestations")
-    reads_output = "output" in body and "artifact" not in body and "pointer" not in body
-    reads_artifact = "artifact" in body and "output" not in body
-    is_complete = "unit" in body and (reads_output or reads_artifact)
-    if has_unknown_fields or not all_strings or not is_complete:
+    if not _is_well_formed(body):
         raise _invalid(unit, pointer, f"is malformed: {dict(body)!r}", example)
     if not _is_pointer(body.get("pointer", "")):
         fix = "start the pointer with a slash, and write ~0 for a tilde and ~1 for a slash inside a key"
@@ -498,6 +493,16 @@ def _parse(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> Refe
     )
 
 
+def _is_well_formed(body: Mapping[str, Any]) -> bool:
+    """Return whether the value of `fromUnit` has only known fields, and selects one output or artifact of a unit."""
+    all_strings = all(isinstance(value, str) for key, value in body.items() if key != "attestations")
+    if not _FIELDS.issuperset(body) or not all_strings or "unit" not in body:
+        return False
+    if "output" in body:
+        return "artifact" not in body and "pointer" not in body
+    return "artifact" in body
+
+
 def _is_pointer(text: str) -> bool:
     try:
         split(text)
@@ -506,7 +511,7 @@ def _is_pointer(text: str) -> bool:
     return True
 
 
-def _parse_promotion(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> PromotionReference:
+def _parse_promotion_reference(unit: RenderedUnit, pointer: str, written: Mapping[str, Any]) -> PromotionReference:
     body = written[_PROMOTION_KEY]
     example = "write {fromPromotion: {path: <PromotionPath>, value: <name>}}"
     if len(written) != 1 or not isinstance(body, Mapping):

@@ -96,8 +96,8 @@ class TargetTrees:
         """Return the other targets of the same cluster or Argo CD."""
         declarations = self.session.declarations
         route = ClusterRoute.of(declarations, effective_target(declarations, self.target))
-        read = partial(open_publication, self.workspace, offline=offline)
-        return list(find_neighbours(self.target.name, route, declarations, lambda: self.session, read))
+        read_published = partial(open_publication, self.workspace, offline=offline)
+        return list(find_neighbours(self.target.name, route, declarations, lambda: self.session, read_published))
 
     def checked_against_neighbours(self, tree: RenderedTree, update: TreeUpdate) -> CheckedUpdate:
         """Return the update with its warnings, and with its conflicts with other targets, which its `check` raises."""
@@ -143,20 +143,23 @@ def render_tree(workspace: Workspace, request: RenderTreeRequest) -> Report:
     with _target_trees(workspace, request) as trees:
         prefix = trees.target.publication.prefix
         folder = request.output_dir / prefix
-        _check_output(workspace, folder)
+        _check_output_location(workspace, folder)
         tree = trees.tree()
-        _check_sources(workspace, folder, tree)
+        _check_output_has_no_sources(workspace, folder, tree)
         _check_cancelled(workspace, RENDER)
         workspace.progress(None, f"scanning {folder}")
-        check = partial(check_output_project, workspace, trees.target, folder, offline=request.options.offline)
-        output = OutputTree(request.output_dir, prefix, lambda text: workspace.progress(None, text), check)
+        check_project = partial(check_output_project, workspace, trees.target, folder, offline=request.options.offline)
+        output = OutputTree(
+            request.output_dir, prefix, on_wait=lambda text: workspace.progress(None, text), check_index=check_project
+        )
         if request.check_only:
             update = output.preview(tree)
             update.check(force=request.force)
+            stale = stale_tree(update, _render_command(request, tree))
         else:
             update = output.write(tree, force=request.force)
-        stale = stale_tree(update, _command(request, tree)) if request.check_only else None
-        details = {"place": update.place, **_publication_details(trees.publication)}
+            stale = None
+        details = {"place": update.place, **_publication_commit_if_read(trees.publication)}
         return update_report(RENDER, tree, update, details, [stale] if stale else [])
 
 
@@ -193,7 +196,7 @@ def publish_tree(workspace: Workspace, request: PublishTreeRequest) -> Report:
         _check_cancelled(workspace, PUBLISH)
         if not update.is_empty:
             workspace.progress(None, f"publishing {tree.target.name} to {published.place}")
-        commit = publish(tree, update, published, committer, lambda: not workspace.cancelled())
+        commit = publish(tree, update, published, committer, go_on=lambda: not workspace.cancelled())
         details = {"place": update.place, "base": published.commit, "commit": commit}
         return update_report(PUBLISH, tree, update, details, checked.warnings)
 
@@ -216,7 +219,7 @@ def list_targets(workspace: Workspace) -> list[ListedTarget]:
             ListedTarget(
                 target=target.name,
                 cluster=target.cluster,
-                repository=_url(publication, own_url),
+                repository=_publication_url(publication, own_url),
                 revision=publication.revision,
                 prefix=publication.prefix,
                 groups=tuple(name for name, group in groups.items() if group.enabled),
@@ -338,7 +341,7 @@ def _target_trees(workspace: Workspace, request: TreeRequest, commit: str | None
             open_session.close()
 
 
-def _check_output(workspace: Workspace, folder: Path) -> None:
+def _check_output_location(workspace: Workspace, folder: Path) -> None:
     """Reject an output directory that contains the project or is inside .git."""
     output = folder.resolve()
     project = workspace.folder.resolve()
@@ -351,7 +354,7 @@ def _check_output(workspace: Workspace, folder: Path) -> None:
         )
 
 
-def _check_sources(workspace: Workspace, folder: Path, tree: RenderedTree) -> None:
+def _check_output_has_no_sources(workspace: Workspace, folder: Path, tree: RenderedTree) -> None:
     """Reject an output directory that contains the tree's sources, which discovery would then skip."""
     output = folder.resolve()
     root = workspace.root.resolve()
@@ -372,27 +375,22 @@ def _check_cancelled(workspace: Workspace, operation: str) -> None:
         raise NylError(Code.RUN_CANCELLED, message, "run the command again")
 
 
-def _command(request: RenderTreeRequest, tree: RenderedTree) -> str:
+def _render_command(request: RenderTreeRequest, tree: RenderedTree) -> str:
     return f"nyl {RENDER} --target {tree.target.name} --output-dir {request.output_dir}"
 
 
-def _publication_details(publication: LazyPublication) -> Mapping[str, str | None]:
+def _publication_commit_if_read(publication: LazyPublication) -> Mapping[str, str | None]:
     return {"publication": publication.folder.commit} if publication.was_read else {}
 
 
 def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTreeRequest) -> Report:
-    base = _revision(workspace, request)
+    base = _base_commit(workspace, request)
     old = trees.tree_at(base)
     new = trees.tree()
-    before = old.files if old else {}
-    changed = [path for path, facts in new.files.items() if path in before and before[path].sha256 != facts.sha256]
-    removed = [path for path in before if path not in new.files]
-    added = [path for path in new.files if path not in before]
-    old_contents = old.contents.read_many([*changed, *removed]) if old else {}
-    new_contents = new.contents.read_many([*changed, *added])
+    old_contents, new_contents = _differing_contents(old, new)
     differences = unredacted_differences(old_contents, new_contents)
     details: dict[str, object] = {"against": request.against.value, "base": base, "edited": []}
-    details |= _publication_details(trees.publication)
+    details |= _publication_commit_if_read(trees.publication)
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
     if old and differences:
         old_files = TreeFiles.rendered(old)
@@ -404,7 +402,17 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     return _with_redacted_diffs(report, request, old_contents, new_contents)
 
 
-def _revision(workspace: Workspace, request: DiffTreeRequest) -> str:
+def _differing_contents(old: RenderedTree | None, new: RenderedTree) -> tuple[Mapping[str, bytes], Mapping[str, bytes]]:
+    """Return the old and the new content of the files that differ between two trees, by path."""
+    before = old.files if old else {}
+    changed = [path for path, file in new.files.items() if path in before and before[path].sha256 != file.sha256]
+    removed = [path for path in before if path not in new.files]
+    added = [path for path in new.files if path not in before]
+    old_contents = old.contents.read_many([*changed, *removed]) if old else {}
+    return old_contents, new.contents.read_many([*changed, *added])
+
+
+def _base_commit(workspace: Workspace, request: DiffTreeRequest) -> str:
     """Resolve --source-ref. Raises NYL-SOURCE-MISSING."""
     wanted = request.source_ref or "HEAD"
     found = workspace.objects.resolve(wanted)
@@ -423,8 +431,9 @@ def _revision(workspace: Workspace, request: DiffTreeRequest) -> str:
             "correct --source-ref, or fetch the history with `git fetch --unshallow` (in actions/checkout, set "
             "`fetch-depth: 0`)",
         )
-    # A checkout of one commit has no remote-tracking branches.
-    return SourceRemote(workspace).revision(wanted.removeprefix(f"{remote_name(workspace.repository)}/"))
+    # A checkout of one commit has no remote-tracking branches, so look up `origin/main` as `main` on the remote.
+    remote = SourceRemote(workspace)
+    return remote.revision(wanted.removeprefix(f"{remote_name(workspace.repository)}/"))
 
 
 def _with_redacted_diffs(
@@ -496,7 +505,7 @@ def _check_clean(workspace: Workspace, carried: frozenset[str]) -> None:
         )
 
 
-def _url(publication: Publication, own_url: str) -> str:
+def _publication_url(publication: Publication, own_url: str) -> str:
     return publication.repository.url if publication.repository else shared_url(own_url)
 
 

@@ -32,6 +32,7 @@ from nyl.kubernetes.adoption.applications import (
 from nyl.kubernetes.adoption.conversion import Conversion, ConversionOutcome, convert
 from nyl.kubernetes.adoption.drafts import Draft, ReviewNote
 from nyl.kubernetes.adoption.sources import selects
+from nyl.kubernetes.adoption.targets import TargetChoice
 from nyl.kubernetes.adoption.trial import OverlaidTree, TrialRendering, yaml_files
 from nyl.kubernetes.declared.groups import OWN_FOLDER
 from nyl.kubernetes.declared.session import RenderOptions, RenderSession
@@ -189,12 +190,7 @@ def _project_warnings(conversion: Conversion, request: ApplicationsRequest) -> I
     drafts = [draft for draft, _ in converted]
     yield from _url_warnings(conversion.trial, drafts)
     for draft, target in converted:
-        has_chart = any(document["kind"] == "HelmChart" for document in draft.documents)
-        declared = target.existing  # None for a target that the conversion creates
-        if has_chart and not (declared and declared.cluster.kube_version):
-            cluster = declared.cluster.name if declared else target.name
-            message = f"The Cluster {cluster} has no Kubernetes version or APIs, so its charts may render differently."
-            yield _review(message, f"run `nyl update cluster {cluster}` before you publish")
+        yield from _cluster_version_warnings(draft, target)
     # Unlike the repository's own files, an export from the cluster can contain secrets that are not in Git yet.
     if request.export:
         yield from _inline_value_warnings(drafts)
@@ -204,28 +200,40 @@ def _project_warnings(conversion: Conversion, request: ApplicationsRequest) -> I
             f"The ImageUpdater in {enumerated(updaters, _MAX_LISTED)} will stop updating an Application when you "
             "switch it, because Argo CD Image Updater cannot change a rendered tree."
         )
-        yield _review(message, "write the deployed images into the Release, and update them from CI or with Renovate")
+        fix = "write the deployed images into the Release, and update them from CI or with Renovate"
+        yield _review_warning(message, fix)
+
+
+def _cluster_version_warnings(draft: Draft, target: TargetChoice) -> Iterator[Diagnostic]:
+    has_chart = any(document["kind"] == "HelmChart" for document in draft.documents)
+    declared = target.existing  # None for a target that the conversion creates
+    knows_version = declared and declared.cluster.kube_version
+    if has_chart and not knows_version:
+        cluster = declared.cluster.name if declared else target.name
+        message = f"The Cluster {cluster} has no Kubernetes version or APIs, so its charts may render differently."
+        yield _review_warning(message, f"run `nyl update cluster {cluster}` before you publish")
 
 
 def _url_warnings(trial: TrialRendering, drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
     """Warn about this repository's URL. `trial` knows which of the Applications' URLs mean this repository."""
     if trial.assumed_url:
         message = f"Assuming that {trial.assumed_url} is this repository, because its paths exist here."
-        yield _review(message, "if it is another repository, run `nyl discover` in a clone of that one")
+        yield _review_warning(message, "if it is another repository, run `nyl discover` in a clone of that one")
+        return
     for url in {source.url for draft in drafts for source in draft.application.sources}:
-        if not trial.is_own(url) or trial.assumed_url or url.startswith("https:"):
+        if not trial.is_own(url) or url.startswith("https:"):
             continue
         # The generated Applications use the URL that is the same in every clone, which turns SSH into HTTPS.
         if shared_url(url) != url:
             message = f"Argo CD reads {url}, but the generated Applications read {shared_url(url)}."
             fix = "allow that URL in Argo CD's credentials and projects, or set the target's `publication.repository`"
-            yield _review(message, fix)
+            yield _review_warning(message, fix)
 
 
 def _inline_value_warnings(drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
     if copied := [draft.name for draft in drafts if _has_inline_values(draft.application.sources)]:
         message = f"Inline values of {enumerated(copied, _MAX_LISTED)} were copied from the input."
-        yield _review(message, "check the new files for secrets with unusual names before you commit them")
+        yield _review_warning(message, "check the new files for secrets with unusual names before you commit them")
 
 
 def _has_inline_values(sources: Sequence[DeclaredApplicationSource]) -> bool:
@@ -240,17 +248,18 @@ def _sync_warnings(conversion: Conversion) -> Iterator[Diagnostic]:
     """Warn about live Applications that would try to apply the new files."""
     for application in conversion.trial.applications:
         for source in application.sources:
-            if source.directory is None or not conversion.trial.is_own(source.url):
+            directory_options = source.directory
+            if directory_options is None or not conversion.trial.is_own(source.url):
                 continue
-            if path := _first_selected(source.path, source.directory, conversion.files):
+            if path := _first_synced_file(source.path, directory_options, conversion.files):
                 message = f"The Application {application.metadata.name} would sync new files such as {path}."
-                yield _review(message, "add them to its `directory.exclude` before you push")
+                yield _review_warning(message, "add them to its `directory.exclude` before you push")
 
 
-def _first_selected(directory: str, options: DirectoryOptions, files: Mapping[str, bytes]) -> str | None:
+def _first_synced_file(directory: str, options: DirectoryOptions, files: Mapping[str, bytes]) -> str | None:
     prefix = "".join(f"{part}/" for part in directory.split("/") if part not in ("", "."))
     return next((path for path in files if path.startswith(prefix) and selects(options, path[len(prefix) :])), None)
 
 
-def _review(message: str, fix: str) -> Diagnostic:
+def _review_warning(message: str, fix: str) -> Diagnostic:
     return Diagnostic(Code.APPLICATION_REVIEW, message, fix, Severity.WARNING)

@@ -96,8 +96,8 @@ def diff(workspace: Workspace, request: ReleaseRequest, *, detailed_exitcode: bo
     """
     command = _ClusterCommand(workspace, request, KubectlVerb.DIFF)
     differs = False
-    with command.keeping_failure_for_report():
-        objects, _ = command.read_cluster()
+    with command.catching_failure():
+        objects, _inventory = command.read_cluster()
         differs = diff_objects(command.cluster, objects)
     return command.report({"differs": differs}, Exit.WAITING if differs and detailed_exitcode else Exit.OK)
 
@@ -111,9 +111,9 @@ def apply(
     """
     command = _ClusterCommand(workspace, request, KubectlVerb.APPLY)
     applier = Applier(command.cluster, lambda text: workspace.progress(None, text), force_conflicts, hook_timeout)
-    with command.keeping_failure_for_report():
+    with command.catching_failure():
         objects, inventory = command.read_cluster()
-        with command.keeping_failure_for_report():  # The objects of a partial apply must be recorded too.
+        with command.catching_failure():  # The objects of a partial apply must be recorded too.
             applier.apply(objects)
         inventory.save()
     return command.report({})
@@ -152,16 +152,16 @@ def _external_source(workspace: Workspace, path: Path, allow_plain: bool) -> Dir
 
 
 def _render_objects(workspace: Workspace, request: ReleaseRequest, allow_plain: bool = False) -> _Rendering:
-    choice = InputChoice(_overrides(request), request.group, request.defaults_only)
+    input_choice = InputChoice(_overrides(request), request.group, request.defaults_only)
     untracked_inputs = open_carry_files(workspace)
     with closing(worktree_session(workspace, request.options, untracked_inputs)) as session:
-        target = select_target(session.declarations, request.target) if request.target is not None else None
-        declaration = target.target if target else None  # `target` also has its cluster and values resolved
+        resolved_target = select_target(session.declarations, request.target) if request.target is not None else None
+        declared_target = resolved_target.target if resolved_target else None
         source = release_source(workspace, session, request.file, allow_plain)
-        read_published = _published_files_reader(workspace, request, declaration)
-        release = render_release(session, source, declaration, choice, read_published)
+        read_published = _published_files_reader(workspace, request, declared_target)
+        release = render_release(session, source, declared_target, input_choice, read_published)
     objects = _filter_kinds(release.objects, request.kinds)
-    return _Rendering(target, release.group, release.name, objects, release.warnings, release.namespace)
+    return _Rendering(resolved_target, release.group, release.name, objects, release.warnings, release.namespace)
 
 
 def _without_skipped_hooks(rendering: _Rendering) -> _Rendering:
@@ -257,7 +257,7 @@ class _ClusterCommand:
         return objects, inventory
 
     @contextmanager
-    def keeping_failure_for_report(self) -> Iterator[None]:
+    def catching_failure(self) -> Iterator[None]:
         """Suppress a kubectl failure, and keep it for `report`. A later failure replaces an earlier one."""
         try:
             yield

@@ -1,8 +1,10 @@
 """`nyl vendor`: copy the remote files that rendering needs, such as Helm charts, into the project.
 
-The command renders every DeploymentTarget, or *target*, with a *collector*. Rendering reads each remote file through
-that object, which thereby learns what the targets use. `_capture` then writes those files to the vendor directory,
-while `_check` only compares. A *snapshot* is the content of that directory, with one *entry* per remote file.
+A *snapshot* is the content of the vendor directory, with one *entry* per remote file. To find the files that are in
+use, the command renders every *target*, a DeploymentTarget, and reads all remote files through a *collector*:
+
+* `_update_snapshot` uses a `Recorder`, which keeps each file's content, and then writes the snapshot.
+* `_check_snapshot`, for --check, uses an `Inspection`, which only notes the entries that are used or missing.
 """
 
 from collections.abc import Iterable, Sequence
@@ -62,16 +64,16 @@ def vendor(workspace: Workspace, request: VendorRequest) -> Report:
     untracked_inputs = open_carry_files(workspace)
     session = worktree_session(workspace, options, untracked_inputs)
     if request.check_only:
-        return _check(workspace, session, prune=request.prune)
-    return _capture(workspace, session, request)
+        return _check_snapshot(workspace, session, prune=request.prune)
+    return _update_snapshot(workspace, session, request)
 
 
-def _capture(workspace: Workspace, session: RenderSession, request: VendorRequest) -> Report:
+def _update_snapshot(workspace: Workspace, session: RenderSession, request: VendorRequest) -> Report:
     folder = session.vendor_folder
     _check_not_ignored(workspace, folder)
     previous = _read_snapshot(session, ignores_errors=request.refresh)
-    upstream = cached_artifacts(session.cache_folder, session.options)
-    recorder = Recorder(previous, upstream, is_refreshing=request.refresh)
+    downloads = cached_artifacts(session.cache_folder, session.options)
+    recorder = Recorder(previous, elsewhere=downloads, is_refreshing=request.refresh)
     _render_all(workspace, session, recorder).raise_any()  # fills `recorder.digests` and `recorder.found`
     entries = planned_entries(previous.entries, recorder.digests, prune=request.prune)
     if workspace.cancelled():
@@ -83,24 +85,26 @@ def _capture(workspace: Workspace, session: RenderSession, request: VendorReques
     return _report(folder, len(entries), changes, files)
 
 
-def _check(workspace: Workspace, session: RenderSession, *, prune: bool) -> Report:
+def _check_snapshot(workspace: Workspace, session: RenderSession, *, prune: bool) -> Report:
     snapshot = Snapshot.read(session.tree, session.vendor_folder)
-    inspection = Inspection(snapshot, CachedArtifacts(session.cache_folder / "artifacts", offline=True))
+    download_cache = CachedArtifacts(session.cache_folder / "artifacts", offline=True)
+    inspection = Inspection(snapshot, elsewhere=download_cache)
     render_errors = _render_all(workspace, session, inspection).diagnostics  # fills `inspection.used` and `.missing`
     # Each missing file gets its own error below.
     errors = [error for error in render_errors if error.code is not Code.VENDOR_MISSING]
     errors += _corrupt_entries(snapshot)
     missing = sorted(inspection.missing)
     unused: list[str] = []
-    # A target that failed to render may use further entries.
-    if prune and not render_errors and not errors:
+    knows_all_uses = not render_errors and not errors  # a target that failed to render may use further entries
+    if prune and knows_all_uses:
         unused = sorted(snapshot.entries.keys() - inspection.used)
     folder = snapshot.folder
     for key in missing:
-        errors.append(_stale(folder, f"{title_of(key)} is missing from the vendor directory {folder}.", "nyl vendor"))
+        message = f"{title_of(key)} is missing from the vendor directory {folder}."
+        errors.append(_stale_error(folder, message, "nyl vendor"))
     for key in unused:
         message = f"No target needs {title_of(key)}, which is in the vendor directory {folder}."
-        errors.append(_stale(folder, message, "nyl vendor --prune"))
+        errors.append(_stale_error(folder, message, "nyl vendor --prune"))
     # The report lists what the command would change without --check.
     changes = VendorChanges(added=tuple(missing), changed=(), removed=tuple(unused))
     return _report(folder, len(snapshot.entries), changes, diagnostics=tuple(errors))
@@ -108,14 +112,14 @@ def _check(workspace: Workspace, session: RenderSession, *, prune: bool) -> Repo
 
 def _report(
     folder: str,
-    captured: int,
+    entry_count: int,
     changes: VendorChanges,
     files: Sequence[str] = (),
     diagnostics: tuple[Diagnostic, ...] = (),
 ) -> Report:
     details = {
         "folder": folder,
-        "captured": captured,
+        "captured": entry_count,
         "added": list(changes.added),
         "changed": list(changes.changed),
         "removed": list(changes.removed),
@@ -127,17 +131,17 @@ def _report(
 def _render_all(workspace: Workspace, session: RenderSession, collector: Artifacts) -> Problems:
     """Render every target through a collector and return the errors."""
     problems = Problems()
-    collecting = replace(session, collector=collector)
+    collecting_session = replace(session, collector=collector)
     try:
-        for target in collecting.declarations.targets.values():
+        for target in collecting_session.declarations.targets.values():
             # A target's inputs can come from its published files, which are read but never vendored.
             open_published = _published_or_cached if session.options.offline else _published
             try:
-                compile_target(collecting, target, partial(open_published, workspace, target.publication))
+                compile_target(collecting_session, target, partial(open_published, workspace, target.publication))
             except NylError as error:
                 problems.add(error)
     finally:
-        collecting.close()
+        collecting_session.close()
     return problems
 
 
@@ -173,7 +177,7 @@ def _corrupt_entries(snapshot: Snapshot) -> Iterable[Diagnostic]:
             yield from error.diagnostics
 
 
-def _stale(folder: str, sentence: str, command: str) -> Diagnostic:
+def _stale_error(folder: str, sentence: str, command: str) -> Diagnostic:
     message = sentence[0].upper() + sentence[1:]  # it can start with an entry's title in lower case
     location = Location(f"{folder}/{INDEX}")
     return Diagnostic(Code.VENDOR_STALE, message, f"run `{command}` and commit the result", location=location)
