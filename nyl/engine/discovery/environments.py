@@ -5,7 +5,8 @@ environment is inferred from names in the repository. The command calls these fu
 
 1. `assign_environments` applies -e, and the project's own spelling, such as `production` for `prod`.
 2. `new_environments` prepares a file for each Environment that the project lacks.
-3. `placement_in` and `common_labels` choose the labels with which the Environments select a generated unit.
+3. `placement_in` returns a *placement*: a generated unit's Environments, and the labels by which they select it.
+4. `common_labels` merges the labels of several placements, for a unit that belongs to all of them.
 """
 
 import posixpath
@@ -52,7 +53,8 @@ def assign_environments(
     `deployments` are those of the whole repository. `is_searched` returns whether a module is in the directory that was
     passed to `nyl discover`.
 
-    A deployment stays without an environment only if the repository has none to infer and -e is not given.
+    A deployment that is left without an environment goes to `default` if other deployments have an inferred one.
+    Otherwise, it gets `chosen`, which can be None.
     """
     known_names = [*existing, chosen] if chosen else list(existing)
     deployments = with_environment_names(deployments, known_names)
@@ -104,7 +106,9 @@ def directory_for(workspace: Workspace, project: Project, what: Editable, names:
 def new_environments(
     workspace: Workspace, setup: Sequence[Edit], inferred: Iterable[str], chosen: str | None
 ) -> dict[str, Edit]:
-    """Return the file of each environment that the project lacks, by name. `setup` creates a missing nyl.toml.
+    """Return the file of each environment that the project lacks, by name.
+
+    `setup` has the pending edits that create nyl.toml, if the project has none yet.
 
     If the project has environments, a name that comes only from -e (`chosen`) is created only if it is well known, such
     as `staging`. Any other name may be a typo, which `placement_in` rejects later.
@@ -180,7 +184,7 @@ def _is_well_known_and_new(name: str, existing: Iterable[str]) -> bool:
 
 
 def _environment_edit(directory: str, name: str, selector: Mapping[str, str]) -> Edit:
-    """Unlike `nyl create`, copy nothing from another environment: its values could be those of production."""
+    """Return an Environment's file. Unlike `nyl create`, copy no other's values, which could be production's."""
     check_resource_name(name)
     spec = {"unitSelector": {"matchLabels": dict(selector)} if selector else {}, "values": {}}
     document = {"apiVersion": RESOURCES, "kind": "Environment", "metadata": {"name": name}, "spec": spec}

@@ -36,7 +36,7 @@ class StateProducer(Struct, frozen=True):
     needs: tuple[str, ...] = ()
     """The dependencies of an existing unit, as `environment/unit`."""
     backend_state: str | None = None
-    """The location in the backend, which `terraform_remote_state` reads. Only for Terragrunt is it not `state`."""
+    """The location that `terraform_remote_state` reads. It equals `state`, except for a Terragrunt unit."""
 
     def __str__(self) -> str:
         return f"{self.environment}/{self.unit}"
@@ -93,7 +93,7 @@ def _owners_by_state(proposals: Sequence[ProposedUnit], existing: Sequence[State
 
 
 def _disable_consumers(units: list[ProposedUnit], graph: "_Graph", existing: Sequence[StateProducer]) -> None:
-    """Disable the entries of `units` that depend on a disabled unit, directly or indirectly."""
+    """Disable the units that depend on a disabled unit, directly or indirectly. This modifies the list `units`."""
     positions = {node: position for position, unit in enumerate(units) for node in _nodes(unit)}
     disabled = {str(owner) for owner in existing if not owner.enabled}
     for node in dependency_order({node: graph.needs[node] for node in positions}):
@@ -108,14 +108,17 @@ def _disable_consumers(units: list[ProposedUnit], graph: "_Graph", existing: Seq
 
 
 class _Graph:
-    """The dependencies between units, as `environment/unit`. Neither the units nor the environments form a cycle."""
+    """The dependencies between units. A *node* is `environment/unit`, and `needs` maps each node to its producers.
+
+    A dependency is added only if neither the units nor their environments would then form a cycle.
+    """
 
     def __init__(self, existing: Mapping[str, set[str]], proposals: Sequence[ProposedUnit]) -> None:
         self.needs = {**existing, **{node: set[str]() for unit in proposals for node in _nodes(unit)}}
         self._unselected = {node for unit in proposals if not unit.is_selected for node in _nodes(unit)}
 
     def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
-        """Add the unit's `after`, which is the order in `atlantis.yaml`. Return the unit without the omitted ones."""
+        """Add the order from `atlantis.yaml`, which is `unit.after`. Return the unit with the accepted entries."""
         accepted, reviews = self._add(unit, unit.after, reports_unavailable=True)
         return replace(with_reviews(unit, reviews), after=accepted)
 
@@ -238,7 +241,7 @@ def _shared_state_reviews(
         if state is None:
             sharing = _owners_with_same_settings(unit, proposals)
         else:
-            # Placeholder names collide where the real workspaces do not, so they are not checked for conflicts.
+            # Guessed workspace names can be equal although the real ones differ, so they are not compared.
             sharing = [owner for owner in owners.get(state, ()) if not owner.is_placeholder]
         environments = [owner.environment for owner in sharing]
         if len({owner.unit for owner in sharing}) > 1:
@@ -250,7 +253,10 @@ def _shared_state_reviews(
 
 
 def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedUnit]) -> list[StateProducer]:
-    """Return the owners that share a state whose location is unknown. The same settings select the same state."""
+    """For a unit whose state's location is unknown, return the owners that have the same settings, and so its state.
+
+    The result includes the unit itself, or is empty if the unit is disabled or has no such conflict.
+    """
     if not unit.enabled:
         return []
     sharing: list[StateProducer] = []

@@ -58,14 +58,14 @@ def undeclared_directories(
 
     Each directory has the location to report, such as the file with a module's backend.
     """
-    # A driver returns the same function for all of its units, so each search runs once.
+    # A driver returns the same function for all of its units, so each search runs once, on behalf of one unit.
     unit_by_search: dict[_Search, RenderedUnit] = {}
     for unit in units:
         analysis = source_analysis(unit, workspace.driver_of(unit))
         if analysis is not None and analysis.undeclared is not None:
             unit_by_search[analysis.undeclared] = unit
     sources = AnalyzedSources(project, tree, workspace.driver_of, workspace)
-    # Most projects declare every directory in their first environment, so the others are rendered on demand.
+    # Most projects declare every directory in their first environment, so later ones are rendered on demand.
     declared = _LazySet(_declared_directories(workspace, sources))
 
     def lacks_unit(directory: str) -> bool:
@@ -75,8 +75,8 @@ def undeclared_directories(
     for search, unit in unit_by_search.items():
         missing.update(call_driver_hook(unit, what="the undeclared neighbours", ask=partial(search, tree, lacks_unit)))
     if missing:
-        # A unit that is enabled with `live/dev` may be disabled with `live/prod`, which `lacks_unit` does not see.
-        # Rendering every spec in every environment is slow, so it comes last.
+        # One unit may deploy `live/dev` in `dev`, and be disabled in `prod`, where its directory is `live/prod`.
+        # `declared` lacks that directory. Finding it is slow, because every spec is rendered in every environment.
         for directory in _directories_even_if_disabled(workspace, sources, project.units):
             missing.pop(directory, None)
     return missing

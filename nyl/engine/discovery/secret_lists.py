@@ -5,9 +5,11 @@ For a job that sets `TF_VAR_analyst: ${{ secrets.ANALYST }}`, `nyl discover` pri
     # .github/workflows/deploy.yml:12, job production
     secrets = ["TF_VAR_analyst=ANALYST"]
 
-Here, a *variable* is the `JobVariable` that the job sets, `TF_VAR_analyst`. Its *source* is `secrets.ANALYST`, and can
-also be `vars.NAME`. The lists are only printed, and the user chooses the environment for each one, because the plans of
-every branch then receive its secrets.
+Here, a *variable* is the `JobVariable` that the job sets, and `TF_VAR_analyst` is its `exported_name`. Its *source* is
+`secrets.ANALYST`, and can also be `vars.NAME`. Variables *conflict* if they set one name from different sources.
+
+nyl only prints the lists. The user chooses each list's environment, because the plans of every branch then receive its
+secrets.
 """
 
 import textwrap
@@ -44,6 +46,7 @@ def secret_lists(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator
     for file, in_file in groupby(ordered, attrgetter("location.file")):
         workflow = _parse(tree.read(file) or b"")
         name_by_job = {job: name for name, job in _fields(workflow, "jobs").items()}
+        # A reusable workflow declares the secrets that its caller passes, and their real names are not in this file.
         caller_secrets = {name.lower() for name in _fields(workflow, "on", "workflow_call", "secrets")}
         for job, group in _groups_by_job(list(in_file), jobs=list(name_by_job)):
             if toml := "".join(_toml_lists(group, caller_secrets)):
@@ -77,7 +80,7 @@ def _describe_job(name: str, job: yaml.Node) -> str:
 def _groups_by_job(
     variables: list[JobVariable], jobs: Sequence[yaml.Node]
 ) -> Iterator[tuple[yaml.Node | None, list[JobVariable]]]:
-    """Divide a file's variables into one group per list. Yield each group with its job, or None if there are none."""
+    """Yield the variables of each list with their job. The job is None in a file without jobs, such as an action."""
     if not jobs:
         yield from ((None, group) for group in _with_conflicts_apart(variables))
         return
@@ -149,14 +152,15 @@ def _steps(job: yaml.Node) -> list[yaml.Node]:
 
 
 def _lines(node: yaml.Node) -> range:
-    """Return a node's one-based lines. A block ends on the line of the next node, but `{...}` ends on its own."""
+    """Return a node's line numbers, which start at 1, whereas those of YAML's marks start at 0."""
+    # The end mark of `{...}` or `[...]` is on its last line, but that of an indented node is on the next node's line.
     is_flow = isinstance(node, yaml.CollectionNode) and node.flow_style
     last = node.end_mark.line + 1 if is_flow else node.end_mark.line
     return range(node.start_mark.line + 1, last + 1)
 
 
 def _toml_lists(variables: Sequence[JobVariable], caller_secrets: Collection[str]) -> Iterator[str]:
-    """Yield `secrets = [...]` and `variables = [...]`, each after a newline. Skip what they cannot pass on."""
+    """Yield `secrets = [...]` and `variables = [...]`, each after a newline, with the variables that they can list."""
     sources = {each.exported_name: each.source for each in variables if each.source and each.is_listable}
     for context, key in _KEY_BY_CONTEXT.items():
         entries = [
@@ -169,7 +173,7 @@ def _toml_lists(variables: Sequence[JobVariable], caller_secrets: Collection[str
 
 
 def _entry(name: str, source: str, caller_secrets: Collection[str]) -> str:
-    """Return a list's line. `caller_secrets` are the secrets that a reusable workflow declares, in lower case."""
+    """Return a list's line, such as `"TF_VAR_analyst=ANALYST",`. `caller_secrets` are in lower case."""
     context, _, name_on_github = source.partition(".")
     if context == "secrets" and name_on_github.lower() in caller_secrets:
         # nyl.toml rejects the placeholder, so it cannot be overlooked.

@@ -1,9 +1,13 @@
 """Write the file of a unit that `nyl discover` proposes, as one YAML template for all of its environments.
 
-Each environment has a proposal with its own spec. A field that is the same in all of them is written as it is. The
-paths `envs/dev` and `envs/prod` become `envs/{{ environment.metadata.name }}`. Any other field gets one Jinja branch
-per value. An environment that is added later takes the last branch, so for a path, a list of files or a workspace, that
-branch is a *fallback* which selects nothing of another environment; see `fallbacks.py`.
+Each environment has a proposal with its own spec, and `fields_yaml` merges the specs field by field:
+
+* A value that is the same in all environments is written as it is.
+* The paths `envs/dev` and `envs/prod` become `envs/{{ environment.metadata.name }}`.
+* Any other field gets one Jinja branch per value.
+
+An environment that is added later takes the `else` branch, and must not get the path, files or workspace of `prod` that
+way. For those fields, the `else` branch is therefore a *fallback*, a safe value that `fallbacks.py` chooses.
 """
 
 import json
@@ -34,10 +38,11 @@ _ANY_OTHER = "*"
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
-    """Return a unit's file. `others` are its proposals for more environments.
+    """Return a unit's file. `others` are the same unit's proposals for further environments.
 
-    `placement` has the unit's labels. If it is `restricted_to` an environment, the file lists its environments in
-    `enabled`. The problems that a person must review become comments before `spec`, where they are not templated.
+    `placement` has the unit's labels. If `placement.restricted_to` is set, `spec.enabled` lists the environments of the
+    proposals. Otherwise, the labels alone select the unit. The problems that a person must review become comments
+    before `spec`, where they are not templated.
     """
     units = (unit, *others)
     metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
@@ -71,7 +76,7 @@ def _first_environment(unit: ProposedUnit) -> str:
 
 
 def enabled_environments(text: str) -> list[str] | None:
-    """Return the environments in a file's `enabled` line, or None unless it has one as `unit_yaml` writes it."""
+    """Return the environments in a file's `enabled` line, or None unless exactly one line has the generated form."""
     lists = [quoted or bare for quoted, bare in _ENABLED.findall(text)]
     return list(json.loads(lists[0])) if len(lists) == 1 else None
 
@@ -112,7 +117,8 @@ def _printable(text: str) -> str:
 
 
 def _spec(unit: ProposedUnit) -> dict[str, Any]:
-    # `unit.depends_on` is not written, because every run reads remote states and Terragrunt's dependencies itself.
+    # `dependsOn` gets only `unit.after`, the producers that merely run first. Those whose state the unit reads are
+    # omitted, because every run finds them in the remote states and Terragrunt's dependencies.
     entries = list(map(_dependency, unit.after))
     spec = {field: value for field, value in unit.spec.items() if value is not None}
     return {**spec, **({"dependsOn": entries} if entries else {})}

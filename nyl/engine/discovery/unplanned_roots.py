@@ -5,7 +5,7 @@ be deployed. `unplanned_root_warnings` reports such a *root*, and `deleted_root_
 resources would remain.
 
 Both also check Terragrunt's *stack files*. Each block in a `terragrunt.stack.hcl` *generates* a root's directory, which
-is not committed. A unit deploys one such directory, and generates it in its `spec.prepare`.
+is not committed. A unit deploys one such directory, after its `spec.prepare` command has generated it.
 """
 
 import posixpath
@@ -57,6 +57,7 @@ class _Instance(Struct, frozen=True):
 
     @property
     def is_planned(self) -> bool:
+        """Whether the environment's plans include the unit. This module calls any other instance disabled."""
         return self.is_selected and self.unit.enabled
 
 
@@ -185,7 +186,7 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
 
 
 def _generated_roots(block_directories: Collection[str], known_roots: Collection[str]) -> set[str]:
-    """Return the known roots in each block's directory, or the directory itself if it has none."""
+    """Return the known roots under each stack block's directory. A directory without any counts as a root itself."""
     generated = set[str]()
     for directory in block_directories:
         inside = {root for root in known_roots if PurePosixPath(root).is_relative_to(directory)}
@@ -194,7 +195,7 @@ def _generated_roots(block_directories: Collection[str], known_roots: Collection
 
 
 def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
-    """Return the name and environment of each unit whose former directory needs no warning, although it is deleted."""
+    """Return (unit, environment) for the pull request's units that need no warning about a `deleted` directory."""
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
     units = set[tuple[str, str]]()
@@ -222,7 +223,7 @@ def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: C
 
 
 def _generating_directories(instances: Sequence[_Instance], stack_file: str, changes: ChangedFiles) -> Iterator[str]:
-    """Yield the directories of the units that generate a changed stack file again, in their `spec.prepare`."""
+    """Yield the directories of the enabled units that have a `spec.prepare`, and the stack file as a changed input."""
     for each in instances:
         if not each.is_planned or "prepare" not in each.unit.spec:
             continue
@@ -232,7 +233,7 @@ def _generating_directories(instances: Sequence[_Instance], stack_file: str, cha
 
 
 def _removed_block_directories(changes: ChangedFiles) -> set[str]:
-    """Return the directories that the stack files generate only before the pull request."""
+    """Return the directories of the stack blocks that the pull request removes."""
     if not changes.named(STACK_FILE):
         return set()
     workspace = changes.workspace
@@ -242,7 +243,7 @@ def _removed_block_directories(changes: ChangedFiles) -> set[str]:
     removed = set()
     for block in _stack_blocks(project, workspace, changes.base):
         before = PurePosixPath(block.directory)
-        # If only Terragrunt can determine a block's directory, as for a remote stack, `directory` is a parent of it.
+        # For a block such as a remote stack, nyl knows only a parent of the directory, so nested paths match too.
         may_remain = any(each.is_relative_to(before) or before.is_relative_to(each) for each in after)
         if changed.intersection(block.stack_files) and not may_remain:
             removed.add(block.directory)
@@ -258,7 +259,7 @@ def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[S
 
 
 def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files, except the inputs of a unit such as a Command, which may deploy a whole stack."""
+    """Return the changed stack files, except those that a unit such as a Command reads, as it may deploy the stack."""
     changed = changes.named(STACK_FILE)
     if not changed:
         return changed
@@ -323,11 +324,12 @@ def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFile
 def _disabled_unit_warnings(
     project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
 ) -> Iterator[Diagnostic]:
-    """Yield the warning about one unit and directory, unless the plan of another environment has it."""
+    """Yield at most one warning for `group`, which is one unit and directory in the environments that disable it."""
     first = group[0]
     document = first.document
     enabled_text = enabled_value(project.spec_text(document))
-    # Prefer the environments that `enabled` or the path names, so that production's root is not enabled in `dev`.
+    # Prefer the environments that appear in `spec.enabled` or the path, so that the fix does not enable `live/prod`
+    # in `dev`.
     environments = intended_environments(enabled_text, first.directory, sorted(each.environment.name for each in group))
     if all(_has_separate_plan(project, name, planned_environments) for name in environments):
         return
@@ -344,8 +346,8 @@ def _disabled_unit_warnings(
 
 
 def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
-    """Return whether another job plans the environment, so that its comment has the warning."""
-    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()
+    """Return whether another CI job plans the environment, and so puts the warning into its own comment."""
+    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()  # the default
     return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
 
 

@@ -60,7 +60,7 @@ class PromotionReference(Struct, frozen=True):
     """The reference's location in the spec."""
     value: str
     path: str = ""
-    """The PromotionPath. If it is omitted, checking the unit fills it in."""
+    """The name of the PromotionPath. If the spec omits it, it is empty until the unit is checked."""
 
 
 class Edge(Struct, frozen=True):
@@ -104,7 +104,8 @@ def read_references(
 ) -> Iterator[Reference]:
     """Yield the valid `fromUnit` references in a unit's spec, and pass the errors of the others to `report`.
 
-    `fields` points to the kind-specific fields that accept references. A misspelt key is an error too.
+    `fields` has the pointers of the fields in which the unit's kind accepts references. A misspelt `fromUnit` or
+    `fromPromotion` is an error too.
     """
     for pointer, key, intended in _misspelt(unit.spec):
         report(_invalid(unit, pointer, f"has the unknown key `{key}`", f"did you mean `{intended}`?"))
@@ -172,8 +173,10 @@ def unknown_producer_error(
 ) -> NylError:
     """Build NYL-DEPENDENCY-UNKNOWN with a spelling suggestion.
 
-    `known` lists the units of the addressed environment, or is None if it does not exist. `others` has the names of all
-    environments. If a preview lacks the producer, `owner` is the name of a declared environment that selects it.
+    * `address` is the missing producer, and `environment` is the consumer's.
+    * `known` lists the units in the producer's environment, or is None if that environment does not exist.
+    * `others` has the names of all environments.
+    * `owner` is set only for a consumer in a preview. It is a declared environment that has the producer.
     """
     target = address.environment or environment
     if known is None:
@@ -208,7 +211,7 @@ def unknown_producer_error(
 def unreadable_producer_error(
     consumer: RenderedUnit, environment: Environment, unreadable: Iterable[Unreadable]
 ) -> NylError | None:
-    """Return NYL-KIND-UNKNOWN if the producer may be one of the unreadable declarations."""
+    """Return NYL-KIND-UNKNOWN if a missing producer may be a declaration that nyl cannot read."""
     for declaration in unreadable:
         if declaration.may_belong_to(environment):
             return NylError(
@@ -235,7 +238,7 @@ def substitute(value: object, values: Mapping[str, Any], pointer: str = "") -> A
 
 
 def read_requirements(environment: str, unit: RenderedUnit, references: Iterable[Reference]) -> Iterator[Requirement]:
-    """Yield a unit's requirements as written, with producers relative to `environment`."""
+    """Yield the unchecked requirements of a unit in `environment`. Its local producers get no environment name."""
     producers = {join(reference.pointer, "fromUnit"): reference.producer for reference in references}
     for index, entry in enumerate(unit.spec.get("dependsOn", ())):
         if isinstance(entry, dict):
@@ -299,30 +302,30 @@ def dependency_order(dependencies: Mapping[str, Set[str]]) -> tuple[str, ...]:
 
 
 class Dependent(Struct, frozen=True):
-    """A unit that may still use a *leaving* unit, which is one that is to be torn down.
+    """A consumer that prevents the teardown of its producer, because it may still use it.
 
-    If an environment's state cannot be read, one Dependent without a `unit` stands for all of its units.
+    If an environment's state cannot be read, one Dependent without a `unit` stands for all of that environment's units.
     """
 
     unit: str | None
     """None if the environment's state could not be read."""
     environment: str | None = None
-    """None for the leaving unit's own environment."""
+    """None for the producer's own environment."""
     read_error: str = ""
     directory: str | None = None
-    """The leaving unit's directory, if the dependent's Terragrunt files in the source commit depend on it."""
+    """The producer's directory, if the consumer's Terragrunt files in the source commit refer to it."""
     is_tombstone_with_retain: bool = False
-    """Whether the dependent is a tombstone in another environment, and was recorded with `deletionPolicy: Retain`.
+    """Whether the consumer is a tombstone in another environment, and was recorded with `deletionPolicy: Retain`.
 
-    No reconcile removes such a tombstone. Without Retain, it may be a unit that a hotfix commit lacks, and that the
+    No reconcile removes such a tombstone. One without Retain may be temporary: a hotfix commit can lack a unit that the
     environment deploys again later.
     """
     resource: str | None = None
-    """The leaving unit's resource, if the dependent's files in the source commit read it."""
+    """The producer's resource that the consumer's files in the source commit read, if any."""
 
     @property
     def is_declared_reader(self) -> bool:
-        """Whether the dependent's files refer to the leaving unit, so that only an edit can end the dependency."""
+        """Whether the consumer's files refer to the producer, so that only an edit can end the dependency."""
         return self.directory is not None or self.resource is not None
 
     def __str__(self) -> str:
@@ -337,7 +340,7 @@ def are_local(users: Iterable[Dependent]) -> bool:
 
 
 def reachable(start: str, needs: Callable[[str], Iterable[str]]) -> set[str]:
-    """Return a unit or an environment, and all that it waits for."""
+    """Return `start` with its direct and indirect dependencies. `needs` returns a name's direct ones."""
     found = {start}
     pending = [start]
     while pending:

@@ -6,6 +6,10 @@ CD syncs, in the directory that is the target's *prefix*. The tree's *index* is 
 
 A *carry file* is an untracked file that a target reads and publishes, such as a build's `images.json`. It comes from
 the working tree even if a commit is rendered.
+
+The three tree commands open their target with `_target_trees`, which yields a `TargetTrees`. `render_tree` and
+`publish_tree` then compute a `TreeUpdate`: the files to add, change and remove. Its `check` raises an error if the
+update is not safe, for example because someone has edited a file of the tree.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -70,7 +74,11 @@ _EXPRESSION = frozenset("~^:@{ ")
 
 @dataclass
 class TargetTrees:
-    """Renders a target. All its trees see the same carry files and the same head of the publication branch."""
+    """Renders a target. All its trees see the same carry files and the same head of the publication branch.
+
+    A `RenderSession` is the project at one commit, or in the working tree. `publication.folder` is the published tree,
+    which is fetched on first use. Rendering gets it as a function, because only some inputs read published files.
+    """
 
     workspace: Workspace
     request: TreeRequest
@@ -100,7 +108,7 @@ class TargetTrees:
         return list(find_neighbours(self.target.name, route, declarations, lambda: self.session, read_published))
 
     def checked_against_neighbours(self, tree: RenderedTree, update: TreeUpdate) -> CheckedUpdate:
-        """Return the update with its warnings, and with its conflicts with other targets, which its `check` raises."""
+        """Return the update's warnings, and a copy of it whose `check` also raises its conflicts with other targets."""
         neighbours = self.neighbours(offline=self.request.options.offline)
         return checked_update(tree, self.publication.folder, self.session.declarations, update, neighbours)
 
@@ -124,8 +132,8 @@ class ListedTarget:
 class ListedInput:
     """A Release's effective input on a target.
 
-    `detail` is the source file and pointer, or an unresolved unit reference. Tables show the value as JSON, the format
-    of `--input`.
+    `detail` says where the value comes from: a file and a JSON Pointer, or a unit reference, which is not resolved.
+    Tables show the value as JSON, the format of `--input`.
     """
 
     release: str
@@ -191,7 +199,6 @@ def publish_tree(workspace: Workspace, request: PublishTreeRequest) -> Report:
         update = published_update(tree, published)
         check_published_project(workspace, trees.target, published)  # another project may have published it
         checked = trees.checked_against_neighbours(tree, update)
-        # `checked.update` has the same changes as `update`. It also raises the conflicts with other targets.
         checked.update.check(force=request.force)
         _check_cancelled(workspace, PUBLISH)
         if not update.is_empty:
@@ -355,7 +362,7 @@ def _check_output_location(workspace: Workspace, folder: Path) -> None:
 
 
 def _check_output_has_no_sources(workspace: Workspace, folder: Path, tree: RenderedTree) -> None:
-    """Reject an output directory that contains the tree's sources, which discovery would then skip."""
+    """Reject an output directory that contains the tree's sources, because nyl would then skip those files."""
     output = folder.resolve()
     root = workspace.root.resolve()
     if not output.is_relative_to(root):
@@ -391,6 +398,7 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     differences = unredacted_differences(old_contents, new_contents)
     details: dict[str, object] = {"against": request.against.value, "base": base, "edited": []}
     details |= _publication_commit_if_read(trees.publication)
+    # A tree whose source directories are missing can still be compared, although it cannot be written.
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
     if old and differences:
         old_files = TreeFiles.rendered(old)
@@ -439,7 +447,7 @@ def _base_commit(workspace: Workspace, request: DiffTreeRequest) -> str:
 def _with_redacted_diffs(
     report: Report, request: DiffTreeRequest, old: Mapping[str, bytes], new: Mapping[str, bytes]
 ) -> Report:
-    """Add diffs without Secret data for Markdown, which shows no others. Those in `details` keep that data."""
+    """Add the diffs that Markdown shows, which omit the data of Secrets. The diffs in `details` keep that data."""
     if not request.redacts:
         return report
     diffs = tuple((diff.section, diff.text, diff.file) for diff in classified_diffs(old, new))

@@ -4,7 +4,8 @@ For an Application `web`, the conversion writes a *draft*: a Release that reads 
 belongs to a new or existing *target*, the DeploymentTarget of the Application's cluster. The user later *switches* the
 Application to the manifests that nyl renders. See docs/kubernetes/from-argocd.md.
 
-`discover_applications` does all of this in memory, and `write_applications` then creates the files.
+`discover_applications` does all of this in memory, and `write_applications` then creates the files. A conversion's
+`trial` is the object that test-renders the drafts. It also has all Applications, and knows this repository's URL.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -109,7 +110,7 @@ def _documents(workspace: Workspace, session: RenderSession, request: Applicatio
 
 
 def _committed_text(workspace: Workspace) -> str:
-    """Return all YAML at HEAD. The conversion redacts secret values, except those that this text already contains."""
+    """Return all YAML at HEAD. The conversion redacts secret values, unless they are already committed there."""
     files = yaml_files(workspace.head_files) if workspace.head_files else {}
     return b"\n".join(files.values()).decode(errors="replace")
 
@@ -117,7 +118,7 @@ def _committed_text(workspace: Workspace) -> str:
 def _first_new_error(
     workspace: Workspace, session: RenderSession, existing: Collection[Diagnostic], files: Mapping[str, bytes]
 ) -> Diagnostic | None:
-    """Return an error from creating the files or from validating the project with them, unless it already exists."""
+    """Return the first error that adding the files would cause. `existing` are the project's problems without them."""
     tree = OverlaidTree(session.tree, files)
     try:
         for path in files:
@@ -215,7 +216,7 @@ def _cluster_version_warnings(draft: Draft, target: TargetChoice) -> Iterator[Di
 
 
 def _url_warnings(trial: TrialRendering, drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
-    """Warn about this repository's URL. `trial` knows which of the Applications' URLs mean this repository."""
+    """Warn if nyl has guessed which URL is this repository, as in a fork, or if Argo CD will need another URL."""
     if trial.assumed_url:
         message = f"Assuming that {trial.assumed_url} is this repository, because its paths exist here."
         yield _review_warning(message, "if it is another repository, run `nyl discover` in a clone of that one")

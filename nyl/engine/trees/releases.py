@@ -113,7 +113,8 @@ def apply(
     applier = Applier(command.cluster, lambda text: workspace.progress(None, text), force_conflicts, hook_timeout)
     with command.catching_failure():
         objects, inventory = command.read_cluster()
-        with command.catching_failure():  # The objects of a partial apply must be recorded too.
+        # If the apply fails halfway, still save the inventory, so that it lists the objects that were applied.
+        with command.catching_failure():
             applier.apply(objects)
         inventory.save()
     return command.report({})
@@ -190,6 +191,7 @@ def _published_files_reader(
 
 
 def _no_published_files() -> PublicationState:
+    """Never called, because only a target can bind an input to published files."""
     raise AssertionError("without a target there are no bindings")
 
 
@@ -234,7 +236,7 @@ class _ClusterCommand:
 
     def __init__(self, workspace: Workspace, request: ReleaseRequest, verb: KubectlVerb) -> None:
         rendering = _without_skipped_hooks(_render_objects(workspace, request))
-        # The cluster knows the scope of every kind.
+        # Drop the warning that nyl does not know whether a kind is namespaced, because the cluster knows.
         warnings = tuple(warning for warning in rendering.warnings if warning.code != Code.KIND_SCOPE_UNKNOWN)
         self._rendering = replace(rendering, warnings=warnings)
         self._verb = verb
@@ -251,7 +253,8 @@ class _ClusterCommand:
         namespace = self._rendering.namespace or self.cluster.default_namespace()
         objects = self.cluster.resolve(self._rendering.objects, namespace)
         inventory = Inventory(self.cluster, self._rendering.release, namespace, objects)
-        # `others` are the listed objects that are not in `objects`. With --kind, that includes those of other kinds.
+        # `inventory.others` are the listed objects that exist and are not in `objects`. With --kind, they include
+        # the Release's objects of other kinds, which are not orphaned.
         if not self._is_filtered:
             self._orphaned = list(map(str, inventory.others))
         return objects, inventory
