@@ -124,7 +124,7 @@ def _reason_to_affect_all(workspace: Workspace, base: str) -> str | None:
 def _changes_unplanned_root(workspace: Workspace, base: str) -> bool:
     changes = ChangedFiles(workspace, base, str(workspace.head))
     try:
-        return any(unplanned_root_warnings(changes, planned=workspace.worktree.environments))
+        return any(unplanned_root_warnings(changes, planned_environments=workspace.worktree.environments))
     except NylError:
         return True
 
@@ -136,7 +136,7 @@ def _may_differ(workspace: Workspace, changes: UnitChanges, name: str, base: str
         write_out(f"Environment {name} changed.\n")
         return True
     try:
-        units = changes.reached(name, running=())
+        units = changes.affected_units(name, running=())
     except NylError as error:
         _log_doubt(f"Assuming that {name} changed", error)
         return True

@@ -20,9 +20,9 @@ class PastReleases(History):
         for run in self._history.runs():
             yield self._runs.setdefault(run.revision.commit, _Run(self._history, run))
 
-    def was_repaired(self) -> bool:
+    def last_run_had_unchanged_inputs(self) -> bool:
         """Return whether the last units to run had unchanged inputs."""
-        return self._history.was_repaired()
+        return self._history.last_run_had_unchanged_inputs()
 
 
 class _Run(PastRun):
@@ -39,8 +39,8 @@ class _Run(PastRun):
     def promotions(self) -> Mapping[str, PromotionRecord]:
         return self._history.promotions(self._run)
 
-    def is_release(self) -> bool:
-        return self._history.is_release(self._run)
+    def executed_without_failure(self) -> bool:
+        return self._history.executed_without_failure(self._run)
 
     def has_deployed(self, units: Set[str]) -> bool:
         return self._history.is_complete(self._run, units)

@@ -40,7 +40,7 @@ from nyl.engine.commands.verify_reports import (
     verify_withheld,
     why_unverified,
     with_pause,
-    with_recorded_checks,
+    with_recorded_health_checks,
 )
 from nyl.engine.execution.executor import UnitExecutor, open_executor
 from nyl.engine.model.requests import SourceChoice, VerifyRequest, check_unit_names, units_by_environment
@@ -93,7 +93,7 @@ class _Results(Struct, frozen=True):
         failed in an earlier verification.
         """
         after = _state_after(self.checks, snapshot)
-        rows = (with_recorded_checks(row, snapshot) for row in self.units)
+        rows = (with_recorded_health_checks(row, snapshot) for row in self.units)
         units = tuple(replace(row, attestations=unit_attestation_reports(after, row.unit)) for row in rows)
         drift = unconfirmed_drift(units, snapshot)
         return replace(self, units=units, attestations=environment_attestation_reports(after), unconfirmed_drift=drift)

@@ -241,7 +241,7 @@ def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> d
     return {name: drift for name in unchecked if (drift := drift_of(snapshot.observed.get(name), snapshot))}
 
 
-def with_recorded_checks(row: UnitReport, snapshot: StateSnapshot) -> UnitReport:
+def with_recorded_health_checks(row: UnitReport, snapshot: StateSnapshot) -> UnitReport:
     """Add the recorded failed checks to a unit that could not be checked, because they are not known to pass."""
     if not _is_unchecked(row, snapshot):
         return row
@@ -256,7 +256,7 @@ def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnos
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(row.failed_checks.items()):
         endings = [f": {' '.join(text.split())}" for text in texts]
-        if not endings:  # for example, `with_recorded_checks` has only the names
+        if not endings:  # for example, `with_recorded_health_checks` has only the names
             endings = [default_ending]
         for ending in endings:
             message = f"`{name}` of unit {row.unit} failed{ending}"

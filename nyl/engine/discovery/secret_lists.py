@@ -38,7 +38,7 @@ _ENVIRONMENT_NOTE = (
 _REPRINT_NOTE = "To print the lists again after --write, move the units' files out of the project first."
 
 
-def secret_lists(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator[AdoptionProblem]:
+def secret_list_warnings(tree: SourceTree, variables: Iterable[JobVariable]) -> Iterator[AdoptionProblem]:
     """Yield one warning that contains each distinct list, if a job reads any of the variables from GitHub."""
     ordered = sorted(dict.fromkeys(variables), key=attrgetter("location"))
     headings_by_toml: dict[str, list[str]] = {}

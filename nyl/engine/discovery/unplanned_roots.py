@@ -121,14 +121,14 @@ class ChangedFiles:
         return {file.path: file.oid for source, file in selection.files if (source, file.path) not in selection.unused}
 
 
-def unplanned_root_warnings(changes: ChangedFiles, planned: Collection[str]) -> Iterator[Diagnostic]:
+def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collection[str]) -> Iterator[Diagnostic]:
     """Yield NYL-ROOT-UNPLANNED for each root or stack file that has changed and lacks an enabled unit.
 
-    `planned` are the environments of the plan that gets the warnings. Raises the errors of the changed project.
+    `planned_environments` are those of the plan that gets the warnings. Raises the errors of the changed project.
     """
     project = changes.workspace.project_at(changes.commit)
     instances = list(_instances(changes.workspace, project, changes.commit))
-    yield from _disabled_root_warnings(project, instances, changes, planned)
+    yield from _disabled_root_warnings(project, instances, changes, planned_environments)
     yield from _undeclared_root_warnings(project, instances, changes)
     yield from _stack_warnings(project, instances, changes)
 

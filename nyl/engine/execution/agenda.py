@@ -91,7 +91,7 @@ class Ended(Struct, frozen=True):
         return isinstance(self.outcome, Failed) and self.outcome.category is FailureCategory.POLICY
 
     @property
-    def is_misunderstood(self) -> bool:
+    def is_stopped_by_variable(self) -> bool:
         """Whether nyl did not start the unit, because the unit would not have done what the operator meant.
 
         For example, the runner sets a `-target` in `TF_CLI_ARGS`, but the unit does not receive that variable. Its

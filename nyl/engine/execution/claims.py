@@ -7,7 +7,7 @@ unit that may be a leaving one under another name, like `database`, is a possibl
 `ClaimGuard` collects the facts, and `engine/rules/claims.py`, imported as `rules`, decides. A run calls, in order:
 
 1. `preload`, which reads the other environments' claims.
-2. `establish`, only before teardowns, which has the drivers of possible successors report their resources.
+2. `read_successors`, only before teardowns, which has the drivers of possible successors report their resources.
 3. `request`, which checks and reserves a unit's *static* claims, those that follow from its source, before it starts.
 4. `confirm`, which checks the claims that the unit's driver finds at run time, before the first effect.
 
@@ -123,7 +123,7 @@ class ClaimGuard:
         self._competing_cache: dict[tuple[str, Work], ClaimIndex] = {}
         """The results of `_competing_declarations`, by its arguments."""
         self._successor_claims: dict[_DeclarationKey, Claims | str] = {}
-        """The claims that `establish` read for each possible successor, or the reason that it could not."""
+        """The claims that `read_successors` read for each possible successor, or the reason that it could not."""
         self._assumed_to_run_first: set[_DeclarationKey] = set()
         """The new units that a plan assumes to have run before its teardowns; see `plan_teardown`."""
         self._rendered_units = cache(self._render_units)
@@ -138,7 +138,9 @@ class ClaimGuard:
                 self._competing_declarations(source_commit, Work.EXECUTION)
                 self._readable_other_states()
 
-    def establish(self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims) -> None:
+    def read_successors(
+        self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims
+    ) -> None:
         """Read the claims of the leaving units' possible successors with `find`. Call it while no unit runs.
 
         `ledger`, here and below, is the state with the run's own results on top.
@@ -324,7 +326,7 @@ class ClaimGuard:
             return error or rules.preview_adoption_error(request.unit, found)
         return error
 
-    def is_owned_elsewhere(self, name: str) -> bool:
+    def can_release(self, name: str) -> bool:
         """Return whether nyl may forget a preview's unit after its teardown was refused.
 
         That is safe if the unit never used the resources, or if other environments have recorded all of them.
@@ -459,7 +461,7 @@ class ClaimGuard:
         return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
 
     def _successors_with_claims(self, request: Request) -> Iterator[Claimant]:
-        """Yield the declared units with the claims that `establish` found for them."""
+        """Yield the declared units with the claims that `read_successors` found for them."""
         if not self._successor_claims:
             return
         for unit in request.declared:
@@ -478,14 +480,14 @@ class ClaimGuard:
         not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
         if error := rules.successor_error(unit, before, not_run_yet, owners):
             return error
-        # 2. `establish` could not read the claims of a new unit that is not proven to have other resources.
+        # 2. `read_successors` could not read the claims of a new unit that is not proven to have other resources.
         for new in rules.unproven_units(unit, before, request.declared, owners):
             if new.environment != unit.environment:
                 continue  # This job is not expected to have another environment's credentials.
             claims_or_reason = self._successor_claims.get(new.declaration)
             if isinstance(claims_or_reason, str):
                 return rules.unknown_claims_error(unit, new, claims_or_reason)
-        # 3. `establish` found that a new unit uses one of the leaving unit's resources.
+        # 3. `read_successors` found that a new unit uses one of the leaving unit's resources.
         return rules.teardown_error(unit, rules.established(unit.claims), self._successors_with_claims(request))
 
     def _reread_other_states(self, request: Request) -> None:

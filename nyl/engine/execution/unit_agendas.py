@@ -38,7 +38,7 @@ from nyl.engine.prepare.recorded_units import RecordedUnit
 from nyl.engine.prepare.units import CheckedUnit, is_terraform, recovery_policy
 from nyl.engine.resolution.producers import ProducerReceipt
 from nyl.engine.resolution.resolver import Resolution, Resolver
-from nyl.engine.rules.attempts import start_record, with_own_version, without_start
+from nyl.engine.rules.attempts import start_record, with_teardown_copy, without_start
 from nyl.engine.rules.decision import DecisionStatus, forward_only_commit
 from nyl.engine.rules.holds import repair_of
 from nyl.engine.rules.ledger import Ledger
@@ -153,7 +153,7 @@ class Executions(Struct, frozen=True):
         document, probe_failure = self._reserve_claims(document, recorded, observed)
         if self.is_preview and not self._is_refused(name):
             # A script's record gets a copy of itself, so that the preview can tear it down even if it does not succeed.
-            document = with_own_version(document, observed)
+            document = with_teardown_copy(document, observed)
         decision = resolution.decision
         # `limit` is what the plan may change, for example with --plan.
         permission = allowed_change(decision.approval, decision.limit)

@@ -360,15 +360,18 @@ def dependents_of(dependencies: Mapping[str, Set[str]]) -> dict[str, set[str]]:
 
 
 def collect_cycles(
-    dependencies: Mapping[str, Set[str]], what: str, problems: Problems, with_blocks: Set[str] = frozenset()
+    dependencies: Mapping[str, Set[str]],
+    what: str,
+    problems: Problems,
+    with_terragrunt_dependencies: Set[str] = frozenset(),
 ) -> None:
     """Add one NYL-DEPENDENCY-CYCLE error per cycle.
 
-    `what` is "Units" or "Environments". `with_blocks` are the units that have dependencies in Terragrunt files.
+    `what` is "Units" or "Environments". `with_terragrunt_dependencies` are names of units.
     """
     for cycle in cycles_of(dependencies):
         causes = "references or dependsOn entries"
-        if not with_blocks.isdisjoint(cycle):
+        if not with_terragrunt_dependencies.isdisjoint(cycle):
             causes = f"Terragrunt `dependency` blocks, `dependencies` paths, {causes}"
         problems.add(
             NylError(

@@ -5,7 +5,7 @@ Suppose that merges deploy `dev`, and that a PromotionPath passes its commits on
 `UnitChanges` therefore compares the pull request with its base branch. The PromotionPath's `planPullRequests`
 determines what happens with the result:
 
-* If it is true, the units that `UnitChanges.reached` returns are planned in `prod`.
+* If it is true, the units that `UnitChanges.affected_units` returns are planned in `prod`.
 * If it is omitted, `with_unplanned_promotions` warns about an edit that the plan of `dev` does not show, such as a new
   size only for `prod`.
 
@@ -62,7 +62,7 @@ class UnitChanges:
         self._edited_units = cache(self._find_edited_units)
         self._fingerprint_may_differ = cache(self._find_fingerprint_may_differ)
 
-    def reached(self, environment: str, running: Container[UnitAddress]) -> set[str]:
+    def affected_units(self, environment: str, running: Container[UnitAddress]) -> set[str]:
         """Return the changed and removed units, and their consumers. In case of doubt, a unit counts as changed.
 
         `running` has the units of other environments that the merge may run. A changed producer in another environment
@@ -73,7 +73,7 @@ class UnitChanges:
 
         @cache
         def reached_in(other_environment: str) -> set[str]:
-            return self.reached(other_environment, running)
+            return self.affected_units(other_environment, running)
 
         def is_reached(producer: UnitAddress) -> bool:
             if producer.environment is None:

@@ -224,7 +224,7 @@ def check_units(
     needs = {name: unit.needs for name, unit in checked.items()}
     # The fix for a cycle through one of these units also mentions Terragrunt's `dependency` blocks.
     with_terragrunt_dependencies = {name for name, unit in units.items() if unit.derived}
-    collect_cycles(needs, "Units", problems, with_blocks=with_terragrunt_dependencies)
+    collect_cycles(needs, "Units", problems, with_terragrunt_dependencies=with_terragrunt_dependencies)
     return checked
 
 

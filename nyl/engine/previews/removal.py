@@ -41,7 +41,7 @@ from nyl.engine.previews.records import combined, write_record
 from nyl.engine.removal.teardowns import lifecycle_work
 from nyl.engine.resolution.dead_runs import load_ledger
 from nyl.engine.rules.approvals import Approvals
-from nyl.engine.rules.attempts import attempts_of, for_teardown, with_own_version, without_attempts
+from nyl.engine.rules.attempts import attempts_of, for_teardown, with_teardown_copy, without_attempts
 from nyl.engine.rules.claims import SEPARATE_PREVIEW
 from nyl.engine.rules.ledger import Ledger
 from nyl.engine.rules.previews import adds_own_claim
@@ -184,7 +184,7 @@ class _Removal(TeardownRun):
         teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
         refused = [name for name, request in claims.requests.items() if request.error and self._may_release(name)]
-        releasable = frozenset(name for name in refused if claims.is_owned_elsewhere(name))
+        releasable = frozenset(name for name in refused if claims.can_release(name))
         self.refusals = _Refusals(frozenset(refused), releasable)
 
     def _may_release(self, name: str) -> bool:
@@ -356,7 +356,7 @@ def _with_failed_execution(document: DesiredUnit, observed: ObservedUnit | None)
     # A dead run may have been refused these claims, so the resources may belong to another unit.
     if "claims" in document.spec:
         return document
-    return with_own_version(document, observed)
+    return with_teardown_copy(document, observed)
 
 
 def _without_hold(document: DesiredUnit) -> DesiredUnit:

@@ -7,7 +7,7 @@ this order:
 1. `settle_units` marks `db` as deleting, or `with_request` does for `nyl teardown`. The mark goes into the *ledger*:
    the state that the run has read (`ledger.snapshot`), with the run's changes on top (`ledger.desired`).
 2. `is_outside` selects the marked units, and a `TeardownRecord` collects the decisions about them.
-3. `order_of` instructs the driver, and `teardown_checkpoint` records its outcome.
+3. `driver_options` instructs the driver, and `teardown_checkpoint` records its outcome.
 
 Plans and reports list the leaving units with `find_leaving`.
 
@@ -420,7 +420,7 @@ def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | No
     return replace(ended, outcome=replace(outcome, category=FailureCategory.START))
 
 
-def order_of(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
+def driver_options(document: DesiredUnit, observed: ObservedUnit | None, *, allow_incomplete: bool) -> TeardownOrder:
     """Return the options and the recorded progress that a driver's teardown receives."""
     wait = observed.teardown if observed else None
     progress = wait.progress if wait else None

@@ -31,13 +31,13 @@ from nyl.engine.rules.permissions import Permission
 from nyl.engine.rules.previews import (
     DeployedScript,
     Teardown,
-    TeardownVersion,
+    TeardownCandidate,
     lacks_own_name,
     may_be_foreign,
     may_be_own,
     may_have_owner,
     owner_of,
-    versions_to_tear_down,
+    teardown_candidates,
 )
 from nyl.project.units import SCRIPT_KIND
 from nyl.state.model.documents import DesiredUnit, ObservedUnit, UnitIdentity
@@ -163,7 +163,7 @@ class PreviewTeardowns(Struct, dict=True):
             for candidate in self._select_candidates(document)
         ]
 
-    def _select_candidates(self, document: DesiredUnit) -> list[TeardownVersion]:
+    def _select_candidates(self, document: DesiredUnit) -> list[TeardownCandidate]:
         """Return the candidates to run, in order, and warn about the skipped ones. Raises NylError."""
         name = document.unit.name
         if name in self.doubtful:
@@ -171,10 +171,10 @@ class PreviewTeardowns(Struct, dict=True):
         unit = DeployedScript(document, self._observed[name])
         if name in self.corrected:
             self._note_replaced_attempts(unit, self.corrected[name])
-            return [TeardownVersion(self.corrected[name])]
+            return [TeardownCandidate(self.corrected[name])]
         self._require_declared_states(document)
         selected = []
-        for candidate in versions_to_tear_down(unit, partial(self._has_other_files, document)):
+        for candidate in teardown_candidates(unit, partial(self._has_other_files, document)):
             commit = candidate.document.source_commit[:12]
             if reason := self._reason_to_skip(candidate.document, recorded=document):
                 self._warn(document, f"skips the teardown of commit {commit}, because {reason}")

@@ -42,8 +42,8 @@ from nyl.engine.rules.declarations import (
     Declaration,
     Lineage,
     RecordedKinds,
+    can_change_policy,
     decide_policy,
-    follows_source,
     policy_of,
     spared_since,
 )
@@ -104,7 +104,7 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         if is_declared or ledger.is_held(name):
             continue
         # The policy is final once a teardown is requested or has started, and for a tombstone that is not spared.
-        if not follows_source(document):
+        if not can_change_policy(document):
             continue
         last_declared_at = spared_since(document)
         if last_declared_at is None:
@@ -240,7 +240,7 @@ def deletion_policies(
     Raises NYL-DECLARATION-UNREADABLE or NYL-KIND-UNKNOWN if a declaration may exist but cannot be read, and
     NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if the history is unavailable.
     """
-    undecided = list(filter(follows_source, documents))
+    undecided = list(filter(can_change_policy, documents))
     if not undecided:
         return {}
 
@@ -595,7 +595,7 @@ def check_decommission(
     Each unit's deletion policy is stored in `kinds.policies`. `ledger.look_alikes` receives the scripts that share
     their resources with a unit that remains.
     """
-    documents = [each for each in ledger.recorded.values() if follows_source(each) and kinds.tears_down(each)]
+    documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
         return
     remote = SourceRemote(workspace)

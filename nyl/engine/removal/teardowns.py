@@ -69,11 +69,11 @@ from nyl.engine.removal.leaving import (
     Settlement,
     TeardownRecord,
     as_recorded,
+    driver_options,
     is_outside,
     keeps_only_receipt,
     keeps_resources,
     may_be_recreated,
-    order_of,
     remaining_resources,
     settle_units,
     teardown_checkpoint,
@@ -112,7 +112,7 @@ from nyl.engine.rules.teardown import (
     block_for_dependents,
     decide_teardown,
     needed_producers,
-    protected_producers,
+    protecting_units,
     queued_deletions,
     teardown_order,
 )
@@ -358,13 +358,13 @@ class Teardowns:
         decided = self.record.decisions[name]
         observed = self.ledger.observed_of(name)
         receipt = self.ledger.facts_of(name)
-        order = order_of(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
+        order = driver_options(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
         loaded = replace(
             recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current_directories[name]
         )
         # --shown limits a run to the plans that a person has seen. Any other teardown calls its driver only to report
         # its plan. It must stay pending, or the next run would continue it without --allow-teardown.
-        may_only_plan = decided.limit is not None and decided.limit.covers_nothing
+        may_only_plan = decided.limit is not None and decided.limit.is_unseen_teardown
         if not may_only_plan:
             document = mark_in_progress(document)
         decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
@@ -604,7 +604,7 @@ class Teardowns:
 
         protectors = (kept | used_by_kept | used_by_foreign) - torn_down
         producers_first = reversed(order)
-        return protected_producers(needs, producers_first, protectors, torn_down, foreign_producers)
+        return protecting_units(needs, producers_first, protectors, torn_down, foreign_producers)
 
     def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
         """Return each unit's producers in other environments, unless --allow-dependents ends their protection."""
@@ -712,7 +712,7 @@ class Teardowns:
         claims.preload(units, commit)
         # A new unit may have taken over the resources of a leaving one without having recorded a claim yet.
         if self.work.find_claims is not None:
-            claims.establish(documents, self.ledger, commit, self.work.find_claims)
+            claims.read_successors(documents, self.ledger, commit, self.work.find_claims)
 
     def _check_start(self, name: str) -> bool:
         """Run checks 3 and 4, and return whether a READY teardown may start. Otherwise record the reason."""

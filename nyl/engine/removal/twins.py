@@ -35,11 +35,11 @@ from nyl.engine.prepare.workspace import Workspace
 from nyl.engine.removal.dependents import ledger_needs
 from nyl.engine.rules.attempts import for_teardown, may_exist
 from nyl.engine.rules.claims import move_steps
-from nyl.engine.rules.declarations import RecordedKinds, follows_source, policy_of
+from nyl.engine.rules.declarations import RecordedKinds, can_change_policy, policy_of
 from nyl.engine.rules.execution_key import keyed_spec
 from nyl.engine.rules.ledger import Ledger, LookAlike, NamesInHistory
 from nyl.engine.rules.teardown import needed_producers
-from nyl.engine.rules.twins import are_separate, has_same_teardown, have_claims, reads_own_name, result_of
+from nyl.engine.rules.twins import are_separate, has_same_teardown, have_claims, reads_own_name, teardown_digest
 from nyl.project.units import SCRIPT_KIND, DeletionPolicy, RenderedUnit, UnitAddress, moved_from
 from nyl.state.model.documents import Data, DesiredUnit, LifecycleState
 from nyl.state.model.snapshot import StateSnapshot
@@ -71,7 +71,7 @@ class TwinSearch:
             if document.unit.kind != SCRIPT_KIND:
                 continue
             # A teardown that was requested or has started continues despite a twin.
-            if not follows_source(document):
+            if not can_change_policy(document):
                 continue
             # A script that never started has nothing to delete.
             if may_exist(document, observed) and not self._keeps_resources(document):
@@ -114,7 +114,7 @@ class TwinSearch:
     def _twins_by_outputs(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the deployed scripts that stay, and have the same `teardown`, `values`, `env` and outputs."""
         name = leaving.unit.name
-        result = result_of(leaving, self._ledger.observed_of(name))
+        result = teardown_digest(leaving, self._ledger.observed_of(name))
         # Without outputs, nothing shows that two scripts which ran side by side manage the same resources.
         if not result:
             return
@@ -125,13 +125,13 @@ class TwinSearch:
 
     @cached_property
     def _scripts_by_result(self) -> Mapping[str | None, list[str]]:
-        """The names of the recorded scripts, by a digest of their teardown inputs and outputs (`result_of`)."""
+        """The names of the recorded scripts, by a digest of their teardown inputs and outputs (`teardown_digest`)."""
         found: dict[str | None, list[str]] = {}
         for name, document in self._recorded.items():
             if document.unit.kind != SCRIPT_KIND:
                 continue
             observed = self._ledger.observed_of(name)
-            result = result_of(for_teardown(document, observed), observed)
+            result = teardown_digest(for_teardown(document, observed), observed)
             found.setdefault(result, []).append(name)
         return found
 

@@ -13,7 +13,7 @@ changed that migration. Any other unit runs as the source commit declares it.
 * UNKNOWN: the history is unavailable.
 
 The rest of the module builds one warning: a hotfix was deployed with --source (an *override*), and `main` replaces it
-without having merged it. `replaced_override` lists the units that lose the hotfix.
+without having merged it. `override_loss_warnings` lists the units that lose the hotfix.
 """
 
 from collections.abc import Collection
@@ -214,10 +214,10 @@ class Forks:
         return history.changes_ownership(unit, frozenset(names), self._source_commit, tip, bases)
 
 
-def undone_hotfix(
+def hotfix_loss_warnings(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
-    """Return the warning of `replaced_override`, unless the deployed override is a rollback rather than a hotfix.
+    """Return the warning of `override_loss_warnings`, unless the deployed override is a rollback rather than a hotfix.
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
@@ -226,10 +226,10 @@ def undone_hotfix(
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:
         return ()
-    return replaced_override(workspace, prepared, store, snapshot)
+    return override_loss_warnings(workspace, prepared, store, snapshot)
 
 
-def replaced_override(
+def override_loss_warnings(
     workspace: Workspace, prepared: PreparedEnvironment, store: StateStore, snapshot: StateSnapshot
 ) -> tuple[Diagnostic, ...]:
     """Return a warning if units lose changes that were deployed with --source, such as a hotfix."""

@@ -21,7 +21,7 @@ The records come from the *ledger*: the state that the run read, with the run's 
 also changes the ledger. It notes the unit's dependencies, clears a failure whose change was reverted, and imports the
 unit's result from a dead run with `ledger.settle`. That call takes the unit's key to detect an outdated result.
 
-A plan cannot wait for `db`. It passes the expected output to `keyed` and `foresee`, which apply the same rules.
+A plan cannot wait for `db`. It passes the expected output to `compute_key` and `foresee`, which apply the same rules.
 """
 
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
@@ -324,7 +324,7 @@ class Resolver:
                     pending.append(consumer)
         return decisions, evaluations
 
-    def keyed(
+    def compute_key(
         self,
         unit: CheckedUnit,
         spec: Mapping[str, Any],
@@ -774,7 +774,7 @@ class Resolver:
         # A dependency with `rerun: true` is included in the key, so that its change runs this unit again.
         spec = with_dependency_keys(completion.spec, lambda address: producer_at(address).receipt.execution_key)
         receipts = {address: each.receipt for address, each in producers.items() if isinstance(each, ProducerReceipt)}
-        result = self.keyed(unit, spec, inputs, receipts)
+        result = self.compute_key(unit, spec, inputs, receipts)
         return _Evaluation(recovery, result.key, result.spec, result.inputs, provenance, completion.readiness, values)
 
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:

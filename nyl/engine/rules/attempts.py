@@ -16,7 +16,7 @@ The field names the receipt that it follows, and becomes *void* with a newer rec
 which checks that. These functions update it:
 
     start_record            before an execution
-    with_own_version        before the execution of a preview's script
+    with_teardown_copy      before the execution of a preview's script
     without_start           after a failure that had no effect
     with_known_attempts     before the unit's condition is cleared or replaced
     without_void_attempts   after a success
@@ -194,7 +194,7 @@ def _changes_teardown(previous: DesiredUnit, document: DesiredUnit) -> bool:
     return any(previous.resolved_spec.get(name) != document.resolved_spec.get(name) for name in TEARDOWN_INPUTS)
 
 
-def with_own_version(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Add a script's document to `attempts.versions`, so that a preview can tear it down if it does not succeed.
 
     To limit the size of the state, the copy replaces any earlier copy with the same declared teardown inputs.
@@ -221,7 +221,10 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
 
 
 def inherit_attempts(
-    document: DesiredUnit, observed: ObservedUnit | None, replaced: DesiredUnit | None, failure: ObservedUnit | None
+    document: DesiredUnit,
+    observed: ObservedUnit | None,
+    replaced: DesiredUnit | None,
+    replaced_observed: ObservedUnit | None,
 ) -> tuple[DesiredUnit, ObservedUnit | None]:
     """Return a renamed or moved unit's documents, with the attempts of the record that it replaces.
 
@@ -230,19 +233,19 @@ def inherit_attempts(
 
                      desired      observed
         db           `document`   `observed`
-        database     `replaced`   `failure`, which has no condition if the run was killed
+        database     `replaced`   `replaced_observed`, which has no condition if the run was killed
     """
     # An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
     if replaced is None or replaced.execution_key == document.execution_key:
         return document, observed
-    if not has_attempt(replaced, failure):
+    if not has_attempt(replaced, replaced_observed):
         return document, observed
     # Record the attempt as if `db` itself had started with the spec of `database`.
     attempts = start_record(replaced, previous=document, observed=observed).attempts
     document = replace(document, attempts=attempts)
-    if failure is None or failure.condition is None:
+    if replaced_observed is None or replaced_observed.condition is None:
         return document, observed
-    return document, replace(observed or ObservedUnit(document.unit), condition=failure.condition)
+    return document, replace(observed or ObservedUnit(document.unit), condition=replaced_observed.condition)
 
 
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:

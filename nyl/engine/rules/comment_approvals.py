@@ -110,7 +110,7 @@ class Destruction(Struct, frozen=True):
         lost = data_losses(self.kind, (*shown.resources, *self.changes.resources))
         return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
-    def stateless(self) -> ShownUnit:
+    def stateless_replacements(self) -> ShownUnit:
         """Return the planned replacements of Terraform resources that contain no data, such as `terraform_data`.
 
         They need no comment if a person deploys a chosen commit. `--no-destroy` allows them too, because a rollback

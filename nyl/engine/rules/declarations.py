@@ -199,7 +199,7 @@ class RecordedKinds(Struct, frozen=True):
 
 def _replace_policy(document: DesiredUnit, policy: DeletionPolicy, *, tears_down: bool) -> DesiredUnit:
     """Return the document with this deletion policy, which also applies to its pending deletion."""
-    if policy is policy_of(document.resolved_spec) or not follows_source(document):
+    if policy is policy_of(document.resolved_spec) or not can_change_policy(document):
         return document
     deletion = document.deletion
     if deletion is not None:
@@ -215,7 +215,7 @@ def policy_of(spec: Data) -> DeletionPolicy:
     return DeletionPolicy.RETAIN if spec.get(_FIELD) == DeletionPolicy.RETAIN else DeletionPolicy.TEARDOWN
 
 
-def follows_source(document: DesiredUnit) -> bool:
+def can_change_policy(document: DesiredUnit) -> bool:
     """Return whether a new declaration can still change a recorded unit's deletion policy.
 
     The policy is final for a tombstone that is not spared (see `spared_since`), for a unit without an incarnation, and

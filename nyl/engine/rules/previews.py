@@ -11,7 +11,7 @@ its last success. Each execution that has failed since then has a document too.
 
 To remove `pr-7`, `removal/preview_teardowns.py` asks these questions. The last three apply only without claims:
 
-1. Which documents may have created resources? See `versions_to_tear_down`.
+1. Which documents may have created resources? See `teardown_candidates`.
 2. Would a document's teardown delete the resources of `dev`? If `owner_of` finds such an owner, it is skipped.
 3. Did a failed execution change the teardown without mentioning `pr-7`? If so (`may_be_foreign`), it is skipped too.
 4. Could a skipped teardown be needed after all? If so (`may_be_own`), nyl keeps the preview and asks the user.
@@ -32,7 +32,7 @@ from nyl.state.model.documents import Data, DesiredUnit, ObservedUnit
 from nyl.units.commands.steps import arguments, teardown_step
 
 
-class TeardownVersion(Struct, frozen=True):
+class TeardownCandidate(Struct, frozen=True):
     """One teardown to run. If `must_succeed` is false, its failure is only reported as possible leftovers."""
 
     document: DesiredUnit
@@ -95,23 +95,23 @@ class Teardown(Struct, frozen=True):
         return {**spec, "command": command, "teardown": teardown}
 
 
-def versions_to_tear_down(
+def teardown_candidates(
     unit: DeployedScript, has_other_files: Callable[[DesiredUnit], bool]
-) -> list[TeardownVersion]:
+) -> list[TeardownCandidate]:
     """Return the teardowns to run: the recorded one, then those of failed executions, newest first.
 
     A failed execution is included if it may have created other resources, because no operator cleans up after a
     preview. `has_other_files` returns whether its teardown's files differ from those in the recorded commit.
     """
     recorded = unit.document
-    versions = [TeardownVersion(recorded)] if "teardown" in recorded.spec else []
+    versions = [TeardownCandidate(recorded)] if "teardown" in recorded.spec else []
     failed_executions = attempts_of(recorded, unit.observed).versions
     for failed in reversed(failed_executions):
         if "teardown" not in failed.spec:
             continue
         if _may_declare_other_resources(failed, recorded) or has_other_files(failed):
             # This teardown may fail: its script may be broken, and often deletes the same resources again.
-            versions.append(TeardownVersion(failed, must_succeed=False))
+            versions.append(TeardownCandidate(failed, must_succeed=False))
     return versions
 
 

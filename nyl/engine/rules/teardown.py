@@ -8,7 +8,7 @@ teardown, in a tombstone, or with the unit `released`. `db` waits for its consum
 * `teardown_order` and `LeavingGraph` put consumers before their producers.
 * `with_teardown_request` records `nyl teardown` in a unit's "document", its desired state. `rejected_teardowns` finds
   the requests that must not be recorded.
-* `protected_producers` and `needed_producers` keep `nyl teardown --all` from destroying what a retained unit uses.
+* `protecting_units` and `needed_producers` keep `nyl teardown --all` from destroying what a retained unit uses.
 
 See docs/operations/teardown.md.
 """
@@ -274,7 +274,7 @@ def block_for_dependents(
     return replace(_used_by(users), grant=decision.grant)
 
 
-def protected_producers(
+def protecting_units(
     needs: Mapping[str, Set[str]],
     order: Iterable[str],
     keeping: Set[str],

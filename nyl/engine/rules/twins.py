@@ -59,7 +59,7 @@ def are_separate(one: Data, other: Data) -> bool:
     return have_claims(one, other) and shared_resource(named_claims(one), named_claims(other)) is None
 
 
-def result_of(document: DesiredUnit, observed: ObservedUnit | None) -> str | None:
+def teardown_digest(document: DesiredUnit, observed: ObservedUnit | None) -> str | None:
     """Return a digest of a recorded script's teardown inputs and outputs, or None if it has no outputs.
 
     `removal/twins.py` compares these digests to find twins among the scripts that were deployed next to each other.

@@ -177,7 +177,7 @@ class NewerTip:
         # An invalid tip does not show whether it still wants the unit.
         return self._refusal_because_tip("is invalid")
 
-    def destruction_refusal(self, unit: str) -> str:
+    def resource_deletion_refusal(self, unit: str) -> str:
         """Return why the plan of a declared unit must not delete or replace resources. Empty if it may."""
         if self._tip_error is not None:
             return self.deletion_refusal

@@ -199,7 +199,7 @@ class Run(ABC):
     def _conclude(self) -> RunConclusion:
         """Return the result of the run so far."""
 
-    def _stop_at_approval(
+    def _record_fail_fast_cause(
         self, lifecycle: LifecycleWork, awaiting: Iterable[str] = (), ready: Iterable[str] = ()
     ) -> None:
         """With --fail-fast, record the unit whose missing approval kept others from starting.

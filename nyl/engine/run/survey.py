@@ -388,7 +388,7 @@ def _limit_plan(
     tip = check_tip(invocation, start.own, resolver, lifecycle, start.slots, only)
     environment = start.own.prepared.environment
     is_offline = invocation.workspace.is_local and invocation.states.store(environment).access.is_local
-    limit_work(start.own, resolver, lifecycle, tip, offline=invocation.workspace if is_offline else None)
+    limit_work(start.own, resolver, lifecycle, tip, offline_workspace=invocation.workspace if is_offline else None)
     warnings = list(claim_warnings(invocation.states, start.own.prepared, resolver, only, planning=True))
     if tip is not None:
         warnings += tip.warnings

@@ -18,7 +18,7 @@ from tests.engine.projects import refusal
 
 CHOICE = RollbackChoice(RollbackSpec("dev", "v2", 0, "v1"), (), None, None, None)
 PROCESS = Mock(environ={})
-GUARDS = {"checked_commit": revisions, "check_units": revisions, "check_unmoved": rollbacks}
+GUARDS = {"checked_commit": revisions, "check_units": revisions, "promotion_to_record": rollbacks}
 
 
 @pytest.fixture

@@ -40,12 +40,12 @@ def releases(*runs):
     ],
 )
 def test_a_repair_runs_units_whose_keys_are_unchanged(runs, expected):
-    assert releases(*runs.split()).was_repaired() is expected
+    assert releases(*runs.split()).last_run_had_unchanged_inputs() is expected
 
 
 @pytest.mark.parametrize("result", ["executed", "current", "failed"])
 def test_a_release_executes_a_unit_successfully(result):
-    assert next(releases(f"{result}:a").runs()).is_release() is (result == "executed")
+    assert next(releases(f"{result}:a").runs()).executed_without_failure() is (result == "executed")
 
 
 def test_an_unresolved_unit_has_no_key():

@@ -36,7 +36,7 @@ def engine(monkeypatch):
     """Replace the commands that a rollback runs, and its reads of the state."""
     calls = {name: Mock(return_value=report()) for name in ("plan", "promote", "reconcile")}
     calls |= {"find_rollback": Mock(), "Workspace": Mock()}
-    calls["check_unmoved"] = Mock(side_effect=lambda _, chosen: chosen.promotion)
+    calls["promotion_to_record"] = Mock(side_effect=lambda _, chosen: chosen.promotion)
     for name, call in calls.items():
         monkeypatch.setattr(rollback, name, call)
     return SimpleNamespace(**calls)
@@ -88,7 +88,7 @@ def test_the_reconcile_requires_the_next_promotion_to_succeed(engine, severity):
 
 
 def test_a_release_after_the_plan_stops_the_promotion_and_the_reconcile(engine):
-    engine.check_unmoved.side_effect = NylError(Code.SOURCE_SUPERSEDED, "", "")
+    engine.promotion_to_record.side_effect = NylError(Code.SOURCE_SUPERSEDED, "", "")
     assert apply_rollback(Mock(), PROMOTED, REQUEST).exit is not Exit.OK
     assert (engine.promote.called, engine.reconcile.called) == (False, False)
 
@@ -100,4 +100,4 @@ def test_a_range_and_a_plan_are_compared_with_the_stored_state(world):
     for revision in (good, f"{good}..main"):
         assert find_rollback(project, "dev", revision).rollback.restored == good
     assert "expired" in refusal(lambda: find_rollback(project, "dev", "..0123456789ab"), Code.ROLLBACK_REFUSED)
-    refusal(lambda: rollback.check_unmoved(project, FOLLOWING), Code.SOURCE_SUPERSEDED)
+    refusal(lambda: rollback.promotion_to_record(project, FOLLOWING), Code.SOURCE_SUPERSEDED)

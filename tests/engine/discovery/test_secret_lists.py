@@ -13,7 +13,7 @@ from nyl.engine.discovery.job_variables import (
     unexported_requests,
     unexported_variables,
 )
-from nyl.engine.discovery.secret_lists import secret_lists
+from nyl.engine.discovery.secret_lists import secret_list_warnings
 from nyl.project.config import load_config
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import plan_remedy
@@ -36,7 +36,7 @@ def warning(workflow, settings=""):
     variables = unexported_variables(job_variables(tree, RootDeployment("app")), instances, github)
     spec = {"env": {"optional": ["CLOUDFLARE_*", "GITHUB_OWNER"]}}
     tokens = unexported_requests(list(other_job_variables(tree)), instances, spec, github)
-    return "".join(each.problem for each in secret_lists(tree, [*variables, *tokens]))
+    return "".join(each.problem for each in secret_list_warnings(tree, [*variables, *tokens]))
 
 
 def printed(workflow, settings=""):

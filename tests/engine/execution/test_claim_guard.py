@@ -359,7 +359,7 @@ def test_an_execution_does_not_wait_for_a_new_unit(commits):
 )
 def test_a_teardown_first_reads_the_state_of_each_new_unit_once(commits, address, found, expected):
     run = Dev(commits, {address: TOFU_B}, old_tofu(commits))
-    run.guard.establish([run.ledger.desired_of("old")] * 2, run.ledger, run.commit, run.finding(found))
+    run.guard.read_successors([run.ledger.desired_of("old")] * 2, run.ledger, run.commit, run.finding(found))
     assert (code(run.tear_down("old").error), len(run.asked)) == (expected, 1)
 
 
@@ -373,13 +373,13 @@ def test_a_teardown_first_reads_the_state_of_each_new_unit_once(commits, address
 )
 def test_no_new_unit_is_read_if_that_cannot_stop_the_teardown(commits, new, fields, asked):
     run = Dev(commits, {"db": new}, old_tofu(commits, **fields), applied("seed", X, deletion=OMISSION))
-    run.guard.establish(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_successors(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
     assert run.asked == asked
 
 
 def test_new_units_are_read_for_a_unit_whose_claims_are_unknown(commits):
     run = Dev(commits, {"db": TOFU_B}, applied("old", {"source": {"path": "a"}}, deletion=OMISSION))
-    run.guard.establish(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_successors(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
     assert run.asked == ["dev/db"]
 
 
@@ -469,7 +469,7 @@ def test_a_preview_lets_go_only_of_resources_that_are_not_its_own(commits, own, 
     recorded = applied("db", TOFU_A, claims={}, source_commit=commits.of({"db": TOFU_A}))
     run = Dev(commits, {"db": TOFU_A}, having(recorded, own), in_preview=True, **others)
     run.tear_down("db")
-    assert run.guard.is_owned_elsewhere("db") is expected
+    assert run.guard.can_release("db") is expected
 
 
 def test_a_refused_teardown_does_not_protect_its_resource(commits):
@@ -492,7 +492,7 @@ def test_a_unit_without_an_incarnation_in_another_environment_owns_nothing(commi
 def test_a_unit_whose_driver_is_missing_claims_nothing(commits):
     document, known = applied("old", {}, deletion=OMISSION)
     run = Dev(commits, {"db": TOFU_B}, (with_identity(document, kind="Uninstalled"), known))
-    run.guard.establish(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
+    run.guard.read_successors(run.ledger.recorded.values(), run.ledger, run.commit, run.finding({}))
     assert (run.execute("db").error, run.asked) == (None, [])
 
 
@@ -507,7 +507,7 @@ def test_a_preview_keeps_a_requested_state_that_no_other_environment_has_recorde
     recorded = applied("db", TOFU_A, claims={A: ABSENT})
     run = Dev(commits, {"db": TOFU_A}, never_applied(recorded), in_preview=True, prod=UNREACHABLE)
     run.execute("db")
-    assert not run.guard.is_owned_elsewhere("db")
+    assert not run.guard.can_release("db")
 
 
 def test_the_start_of_a_unit_with_unknown_claims_does_not_record_them_as_absent(commits):

@@ -2,7 +2,7 @@
 
 from nyl.core.structs import replace
 from nyl.engine.previews.removal import document_to_remove, with_removal_request
-from nyl.engine.rules.attempts import attempts_of, start_record, with_own_version
+from nyl.engine.rules.attempts import attempts_of, start_record, with_teardown_copy
 from nyl.state.model.documents import DeletionIntent, DeletionReason, LifecycleState
 from tests.engine.builders import KEY, OTHER_KEY, desired, failed, observed, receipt
 from tests.engine.rules.tables import REQUEST, STARTED, deleting, table, with_spec
@@ -21,8 +21,8 @@ def started(previous=None, **spec):
 
 
 OLD = version("old")
-FIRST_PUSH = with_own_version(started(), FAILED)
-SECOND_PUSH = with_own_version(started(OLD), SUCCEEDED)
+FIRST_PUSH = with_teardown_copy(started(), FAILED)
+SECOND_PUSH = with_teardown_copy(started(OLD), SUCCEEDED)
 
 
 @table(

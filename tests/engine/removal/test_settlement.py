@@ -11,11 +11,11 @@ from nyl.engine.execution.agenda import Ended, Started
 from nyl.engine.execution.records import RunFacts
 from nyl.engine.removal.leaving import (
     as_recorded,
+    driver_options,
     is_outside,
     keeps_only_receipt,
     keeps_resources,
     may_be_recreated,
-    order_of,
     recorded_before,
     remaining_resources,
     settle_units,
@@ -240,7 +240,7 @@ def test_a_waiting_teardown_changes_its_record_only_with_progress(outcome, known
     },
 )
 def test_a_teardown_receives_its_progress_and_the_operators_confirmation(document, known, progress, confirmed):
-    order = order_of(document, known, allow_incomplete=False)
+    order = driver_options(document, known, allow_incomplete=False)
     assert (order.progress, order.confirm_removed) == (progress, bool(confirmed))
     assert teardown_checkpoint(FACTS, ended(Removed(), document), known).confirmed.endswith(confirmed)
 

@@ -17,7 +17,7 @@ from nyl.engine.rules.attempts import (
     start_record,
     teardown_inputs,
     with_known_attempts,
-    with_own_version,
+    with_teardown_copy,
     without_attempts,
     without_start,
     without_void_attempts,
@@ -276,12 +276,12 @@ def test_a_first_run_that_never_started_leaves_nothing():
 def test_a_script_keeps_one_version_for_each_teardown(documents, teardowns):
     recorded = None
     for document in documents:
-        recorded = with_own_version(start_record(document, recorded, None), None)
+        recorded = with_teardown_copy(start_record(document, recorded, None), None)
     assert [each.spec["teardown"][1] for each in recorded.attempts.versions] == teardowns
 
 
 def test_a_script_that_has_not_started_keeps_no_version():
-    assert with_own_version(V1, APPLIED) == V1
+    assert with_teardown_copy(V1, APPLIED) == V1
 
 
 @table(

@@ -186,7 +186,7 @@ def test_comments_are_read_only_until_the_plan_is_approved():
 def test_only_routine_changes_need_no_person(kind, shown, for_a_bot, for_a_rollback):
     planned = Destruction(shown, frozenset(), kind=kind)
     assert planned.without_data_loss(shown) == (shown if for_a_bot else NOTHING)
-    assert planned.stateless() == (shown if for_a_rollback else NOTHING)
+    assert planned.stateless_replacements() == (shown if for_a_rollback else NOTHING)
 
 
 @pytest.mark.parametrize("is_protected", [False, True])

@@ -8,9 +8,9 @@ from nyl.engine.model.results import LeavingEffect
 from nyl.engine.rules.declarations import (
     Declaration,
     RecordedKinds,
+    can_change_policy,
     decide_policy,
     find_lineage,
-    follows_source,
     selected_declaration,
     spared_since,
 )
@@ -233,7 +233,7 @@ def test_only_a_unit_that_reports_digests_can_be_stopped_by_its_plan(document, e
     },
 )
 def test_a_spared_unit_follows_the_source_until_it_is_retained_or_torn_down(document, since, follows):
-    assert (spared_since(document), follows_source(document)) == (since, follows)
+    assert (spared_since(document), can_change_policy(document)) == (since, follows)
 
 
 @pytest.mark.parametrize(("retries", "policy"), [(False, RecoveryPolicy.MANUAL), (True, RecoveryPolicy.CONVERGE)])

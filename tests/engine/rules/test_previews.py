@@ -9,7 +9,7 @@ from nyl.engine.rules.previews import (
     may_be_own,
     may_have_owner,
     owner_of,
-    versions_to_tear_down,
+    teardown_candidates,
 )
 from nyl.state.model.documents import Attempts
 from tests.engine.builders import desired, observed, receipt
@@ -167,5 +167,5 @@ def test_failed_executions_are_torn_down_if_they_may_have_other_resources(record
     document = replace(
         with_spec(desired(source_commit="recorded"), **recorded), attempts=Attempts(True, versions=executions)
     )
-    versions = versions_to_tear_down(DeployedScript(document, None), lambda execution: "edited" in execution.spec)
+    versions = teardown_candidates(DeployedScript(document, None), lambda execution: "edited" in execution.spec)
     assert [each.document.source_commit + "?" * (not each.must_succeed) for each in versions] == order.split()

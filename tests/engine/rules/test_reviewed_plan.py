@@ -157,7 +157,7 @@ def test_a_change_is_covered_if_it_leads_to_the_reviewed_result(reviewed, target
 )
 def test_a_limit_covers_only_these_actions(limit, covered):
     assert _covered(limit) == covered
-    assert limit.covers_nothing is (limit.is_teardown and not covered)
+    assert limit.is_unseen_teardown is (limit.is_teardown and not covered)
 
 
 @table(

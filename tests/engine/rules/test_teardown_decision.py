@@ -14,7 +14,7 @@ from nyl.engine.rules.teardown import (
     TeardownStatus,
     block_for_dependents,
     decide_teardown,
-    protected_producers,
+    protecting_units,
     queued_deletions,
 )
 from nyl.project.units import ApprovalBinding, ApprovalPolicy
@@ -158,12 +158,12 @@ def test_a_teardown_starts_within_its_approval_and_reviewed_limit(approval, reco
 )
 def test_a_retained_unit_is_released_only_with_its_producers(keeping, protected):
     needs, kept = {"net": set(), "db": {"net"}, "web": {"db"}}, set(keeping.split())
-    assert protected_producers(needs, needs, kept, needs.keys() - kept) == protected
+    assert protecting_units(needs, needs, kept, needs.keys() - kept) == protected
 
 
 def test_a_producer_in_another_environment_keeps_a_retained_unit_and_its_retained_consumers() -> None:
     needs = {"db": set(), "backup": {"db"}}
-    protected = protected_producers(needs, needs, needs.keys(), set(), {"db": ("infra/key",)})
+    protected = protecting_units(needs, needs, needs.keys(), set(), {"db": ("infra/key",)})
     assert protected == {"db": ("infra/key",), "backup": ("db",)}
 
 

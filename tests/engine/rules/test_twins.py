@@ -1,6 +1,6 @@
 """A leaving script's twin has one of its claims, or else equal `teardown`, `values` and `env`."""
 
-from nyl.engine.rules.twins import has_same_teardown, result_of
+from nyl.engine.rules.twins import has_same_teardown, teardown_digest
 from nyl.project.units import UnitAddress
 from tests.engine.builders import artifact, desired, failed, observed, output, receipt
 from tests.engine.rules.tables import table, with_spec
@@ -101,11 +101,11 @@ def test_a_name_selects_a_resource_only_if_both_steps_read_it(spec, expected):
     },
 )
 def test_a_remaining_twin_has_the_same_outputs(spec, outputs, expected):
-    leaving = result_of(with_spec(desired(), **SPEC), observed(receipt=receipt(outputs={"id": 1})))
-    remaining = result_of(with_spec(desired("copy"), **spec), observed("copy", receipt(outputs=outputs)))
+    leaving = teardown_digest(with_spec(desired(), **SPEC), observed(receipt=receipt(outputs={"id": 1})))
+    remaining = teardown_digest(with_spec(desired("copy"), **spec), observed("copy", receipt(outputs=outputs)))
     assert (leaving == remaining) is expected
 
 
 @table("known", {"never ran": None, "failed": observed(condition=failed()), "no outputs": observed(receipt=receipt())})
 def test_a_unit_without_outputs_has_no_remaining_twin(known):
-    assert result_of(with_spec(desired(), **SPEC), known) is None
+    assert teardown_digest(with_spec(desired(), **SPEC), known) is None

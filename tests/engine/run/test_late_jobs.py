@@ -286,7 +286,7 @@ def test_a_teardown_is_not_checked_if_the_job_does_not_decide_on_it(branch):
 def test_an_invalid_tip_forbids_every_destruction(branch):
     tip = branch.start_job(app(1)).merge(BROKEN).tip()
     assert tip.deletion_refusal.endswith("which is invalid")
-    assert tip.destruction_refusal("app") == tip.deletion_refusal
+    assert tip.resource_deletion_refusal("app") == tip.deletion_refusal
 
 
 def test_a_valid_tip_forbids_destruction_only_in_the_units_that_it_changes(branch):
@@ -294,12 +294,12 @@ def test_a_valid_tip_forbids_destruction_only_in_the_units_that_it_changes(branc
     branch.deploy(both(DB, CACHE, chart, lines("a"), reader("host")))
     tip = branch.start_job(unit("queue")).merge(both(NO_CACHE, reader("replica"), file("README", "new"))).tip()
     assert tip.deletion_refusal == ""
-    assert [name for name in ("db", "cache", "chart", "app") if tip.destruction_refusal(name)] == ["cache", "app"]
+    assert [name for name in ("db", "cache", "chart", "app") if tip.resource_deletion_refusal(name)] == ["cache", "app"]
 
 
 def test_a_fingerprint_that_fails_forbids_destruction(branch):
     tip = branch.start_job(both(FINGERPRINT, DB)).merge(NEW_README).tip()
-    assert [name for name in ("db", "app") if tip.destruction_refusal(name)] == ["app"]
+    assert [name for name in ("db", "app") if tip.resource_deletion_refusal(name)] == ["app"]
 
 
 def test_a_reverted_rename_stops_a_job_without_other_work(branch):

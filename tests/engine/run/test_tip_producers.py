@@ -46,7 +46,7 @@ def test_a_change_at_the_tip_limits_direct_and_indirect_consumers(
     source = world.unit("vm", values={"disk": from_unit("disk", "id")}).commit()
     commit = world.write(f"scripts/{changed}.sh", "true").commit()
     tip = newer_tip(source, commit)
-    assert [name for name in ("net", "disk", "vm", "other") if tip.destruction_refusal(name)] == waiting
+    assert [name for name in ("net", "disk", "vm", "other") if tip.resource_deletion_refusal(name)] == waiting
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_a_producer_in_another_environment_is_compared_too(world: World, newer_t
     world.unit("net", writes={"zone": "a"}, labels={"in": "shared"})
     source = world.unit("vm", values={"zone": from_unit("net", "zone", "shared")}, labels={"in": "dev"}).commit()
     tip = newer_tip(source, edit(world).commit())
-    assert bool(tip.destruction_refusal("vm")) is waits
+    assert bool(tip.resource_deletion_refusal("vm")) is waits
 
 
 def test_a_fingerprint_in_another_environment_does_not_run_with_the_values_of_a_namesake(
@@ -78,4 +78,4 @@ def test_a_fingerprint_in_another_environment_does_not_run_with_the_values_of_a_
     source = world.unit("vm", values={"net": from_unit("net", "id", "shared")}, labels={"in": "dev"}).commit()
     namesake = desired("net", spec={"values": values}, resolved_spec={"values": {"zone": "b"}})
     tip = newer_tip(source, world.write("data", "new").commit(), namesake)
-    assert tip.destruction_refusal("vm").endswith("in this unit or its producers")
+    assert tip.resource_deletion_refusal("vm").endswith("in this unit or its producers")
