@@ -114,7 +114,7 @@ def _reason_to_affect_all(workspace: Workspace, base: str) -> str | None:
     try:
         if workspace.project_at(base).environments.keys() - workspace.worktree.environments.keys():
             return "an environment was removed"
-        if PolicySet(workspace, str(workspace.head), base_branch=None, newer=base).changes:
+        if PolicySet(workspace, str(workspace.head), base_branch=None, default_tip=base).changes:
             return "a Policy changed"
     except NylError:
         return f"the project at commit {base[:12]} is invalid"
