@@ -46,7 +46,7 @@ class UnitVersion(Struct, frozen=True):
     spec: Mapping[str, Any] = {}
     """The fields that count in the execution key, with unresolved references."""
     files: Mapping[tuple[str, str], tuple[str, bool]] = {}
-    """(The spec field that includes a file, its path) -> (its digest, whether it is executable)."""
+    """(A file's source field, or "" for the source commit; its path) -> (its digest, whether it is executable)."""
 
 
 class Execution(Struct, frozen=True):
@@ -79,10 +79,9 @@ class TipUnits(Struct, frozen=True):
 
 
 def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward_only: bool) -> bool:
-    """Return whether a deployed unit is left as it is, instead of being torn down or run from the source commit.
+    """Return whether a deployed unit that the source commit lacks is spared instead of torn down.
 
-    Callers ask this before a teardown, and before they run a unit with `forwardOnly: true`, such as a migration.
-    `is_changed` returns whether the source commit's own branch, such as a hotfix, has removed or edited the unit.
+    `is_changed` returns whether the source commit's own branch, such as a hotfix, has removed the unit.
     """
     if relation is Relation.CONTAINS:
         return False

@@ -214,7 +214,7 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
     `previous` and `observed` are from before the execution, so earlier attempts remain.
     """
     if previous is None or not may_exist(previous, observed):
-        # The unit is new, so it gives up the claims that it reserved. A kind that has no claims keeps its None.
+        # The unit is new, so it gives up the claims that it reserved. If none were recorded, they stay None.
         return replace(started, attempts=Attempts(started=False), claims=None if started.claims is None else {})
     restored = _with_earlier_spec(earlier=previous, newest=started)
     return with_known_attempts(restored, observed)

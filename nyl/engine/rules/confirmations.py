@@ -141,8 +141,8 @@ def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Quest
     environments = [section.environment for section in report.environments]
     finished_or_confirmed = _finished(report) | question.plans.keys()
     awaiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
-    # An approval without a digest covers only a unit that waits when its pass starts. A unit that still waits despite
-    # such an approval began to wait during the pass, with inputs that the person has not seen.
+    # An approval without a digest covers only a unit that waits when its pass starts. A unit that began to wait during
+    # the pass has inputs that the person has not seen.
     still_awaiting = awaiting - finished_or_confirmed
 
     def is_kept(option: str) -> bool:

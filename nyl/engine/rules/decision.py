@@ -12,7 +12,7 @@ interruption, the unit waits for `nyl recover`, even if a later commit changes i
 4. `permit` runs it for --reapply, for drift or after `nyl exec`, and decides whether any execution needs an approval.
 5. `retests.py` runs it to repeat an outdated test.
 
-Two kinds of change do not run a unit:
+Some changes do not run a unit:
 
 * A rollback skips a *forward-only* unit, such as a migration with `forwardOnly: true`. `forward_only_commit` returns
   the commit that it must not go behind, and `decide_kept` keeps it there.
@@ -268,7 +268,7 @@ def rotation_reason(keys: Sequence[str]) -> str:
 
 
 def decide_unevaluated(observed: ObservedUnit | None, policy: RecoveryPolicy) -> Decision:
-    """Decide for a unit whose execution key is unknown, because its `fingerprint` command was not run."""
+    """Decide for a unit whose execution key is unknown, because its fingerprint was not evaluated."""
     if observed is not None and observed.condition is not None:
         return _decide_condition(observed.condition, policy, inspected=None, key=None)
     if observed is None or observed.receipt is None:
