@@ -314,6 +314,7 @@ def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: L
     """Return the document with the teardown request. A held unit stays held.
 
     `wish` has the command's options. `effect` is the unit's deletion policy, which only `nyl teardown --all` obeys.
+    A repeated request keeps the original author, time and reason unless it adds a hold.
     """
     if document.unit.uid is None:
         return _with_hold_only(document, wish)
@@ -430,7 +431,7 @@ def _wait_for_started_teardown(facts: TeardownFacts) -> TeardownDecision | None:
 
 
 def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
-    """Wait for an operator if the unit's last execution or teardown went wrong, and is not safe to repeat."""
+    """Wait for an operator after an uncertain execution or an unsuccessful teardown that is not safe to repeat."""
     condition = facts.observed.condition if facts.observed else None
     if condition is None:
         return None
