@@ -2,7 +2,7 @@
 
 A PromotionPath, or "path", connects the two, such as dev and prod. Here, a "state" is one of the source's versions. It
 *qualifies* if it has the attestations and soak time that the path requires (its "evidence"), and is not *rejected* by a
-failed test or a rollback in the target, the source or an earlier environment (the "stages").
+failed test in the source or an earlier environment, or by a rollback in one of those or the target (the "stages").
 
 The target stores a *record* of each promotion, numbered by `sequence`. Suppose that it has received v1 and then v2:
 

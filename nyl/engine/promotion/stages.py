@@ -1,14 +1,15 @@
 """Find the reasons not to promote a version, in every environment that it has passed through.
 
 Suppose that PromotionPaths ("paths") lead through the "stages" dev, staging and prod. Before commit B is promoted to
-prod, `Stages.rejections` checks prod, then staging, then dev. B is *rejected* if one of them was rolled back from it,
-or if an attestation of staging or dev has failed for it. B also *inherits* the failure of an earlier commit until that
-attestation passes again. `is_undone` separately checks whether the source has reverted B.
+prod, `Stages.rejections` checks prod, then staging, then dev. B is *rejected* if a promotion has rolled prod or
+staging back from it, or if an attestation of staging or dev has failed for it. B also *inherits* the failure of an
+earlier commit until that attestation passes again. `is_undone` separately checks whether the source has reverted B.
 
 Each promotion's record stores a *summary* of the unfixed failures (`failure_summaries`) and rolled-back versions
 (`rollback_summary`), and later searches stop reading history there. A stage's whole history is read if no summary
 applies: in a path's first promotion, for a newly declared attestation, after the history was rewritten, and in a
-rollback to a version that is older than every summary.
+rollback to a version that is older than every summary. It is also read while a version inherits another commit's
+failure, because a summary omits the older passes that may have cleared it.
 
 A `state` is a version on which a stage has settled. A `scope` is an attestation's unit, or the environment.
 """

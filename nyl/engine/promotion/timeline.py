@@ -169,7 +169,7 @@ class RevisionReader:
         return {name: self._parsed_by_blob[file.blob] for name, file in files.items()}
 
     def files(self, revision: Revision, units: Iterable[str]) -> Mapping[FileRole, Mapping[str, StoredFile]]:
-        """Return the units' files by role and unit. Artifacts and drift results, which have a `name`, are omitted."""
+        """Return the units' files by role and unit. Artifacts and observations, which have a `name`, are omitted."""
         files: dict[FileRole, dict[str, StoredFile]] = {role: {} for role in FileRole}
         wanted = frozenset(units)
         for path, entry in self.access.documents.tree(revision.commit, revision.paths).items():
