@@ -55,7 +55,7 @@ _SOURCE_POINTER = "/source"
 """The JSON pointer of `spec.source`, under which a Terraform unit records its directory."""
 
 Identify = Callable[[Producer], Producer]
-"""`ForeignDependents.identify`."""
+"""Adds the uid to a producer that has moved to another environment, as `ForeignDependents.identify` does."""
 
 
 class _ProjectStates(Struct, frozen=True):
@@ -316,7 +316,6 @@ def declared_readers(
 
 
 def _claimed_resources(document: DesiredUnit, observed: ObservedUnit | None) -> set[str]:
-    """Return the resources that a unit claims."""
     confirmed = observed.claims if observed else None
     return {*(document.claims or ()), *(confirmed or ())}
 

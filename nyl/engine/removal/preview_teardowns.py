@@ -72,7 +72,10 @@ class PreviewTeardowns(Struct, dict=True):
     This repairs a broken teardown. The declaration may be wrong too, so it is not stored in the state.
     """
     complete_removal: CommandLine | None = None
-    """The running command, such as `nyl preview down`, if it must leave no resources behind. A fix repeats it."""
+    """The running command, such as `nyl preview down`, if it must leave no resources behind.
+
+    A fix repeats it. Other runs release a unit that would be `doubtful`.
+    """
     doubtful: dict[str, NylError] = {}
     """Command -> its error, if its resources look shared but may be the preview's own. Only with `complete_removal`."""
     _observed: dict[str, ObservedUnit | None] = {}

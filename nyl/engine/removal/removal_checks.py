@@ -619,7 +619,10 @@ def check_decommission(
 
 
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which an exclusion in a unit's Terragrunt files stops `nyl teardown`."""
+    """Return the commits in which an exclusion in a unit's Terragrunt files stops `nyl teardown`.
+
+    That is normally the commit that a reconcile would use, or its branch's tip.
+    """
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)
     commits = _if_available(remote, source.commit)

@@ -57,7 +57,7 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed
 
 # A run's result for a unit whose teardown it did not start. Any other status means a pending or unfinished teardown.
-# HAS_PRODUCERS: `nyl teardown --all` keeps the unit's resources, and its record, which protects its producers.
+# HAS_PRODUCERS: the run keeps the unit's resources, and its record, which protects its producers.
 _RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,

@@ -17,10 +17,11 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
 
        HELD               The unit is held.
        RETAIN, RELEASE    It needs no teardown, and becomes a tombstone or is released now.
-       HAS_PRODUCERS      `nyl teardown --all` keeps its resources, and it stays recorded to protect its producers.
-       HAS_DEPENDENTS     It is one of those producers.
+       HAS_PRODUCERS      It keeps its resources, as in `nyl teardown --all`, and stays recorded to protect producers.
+       HAS_DEPENDENTS     It is such a producer, and `nyl teardown --all` keeps the resources of its consumer.
        FAILED, UNCERTAIN  It needs `nyl recover`, because its last attempt is not safe to repeat.
-       UNREQUESTED        It may delete another unit's resources, so it needs `nyl teardown --unit`.
+       UNREQUESTED        It has a successor, or is a script that never succeeded. It may delete another unit's
+                          resources, so it needs `nyl teardown --unit`.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
        UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.
@@ -28,7 +29,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
        WAITING            That consumer's teardown has started, and continues in a later run.
 
 2. `Teardowns._check_exclusions` makes it BROKEN if Terragrunt excludes the unit in the current commit.
-3. `Teardowns._check_start` makes it BROKEN if its driver or recorded files are missing, or its claims are refused.
+3. `Teardowns._check_start` makes it BROKEN if its recorded files are missing or its claims are refused. A missing
+   driver has the same effect.
 4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
 
 Such a use can be indirect. In this chain, tearing down `server` would destroy the data:
@@ -294,7 +296,7 @@ class Teardowns:
         """Each unit's `consumers`, and the units that are still `leaving`."""
         self._retention = Retention({}, work.kinds)
         self._producers_protected_by: Mapping[str, tuple[str, ...]] = {}
-        """Unit that `nyl teardown --all` cannot release yet -> the producers that it protects: `data` -> `server`."""
+        """Unit that cannot be released yet -> the producers that it protects: `data` -> `ready` and `server`."""
         self._protectors_of: Mapping[str, tuple[str, ...]] = {}
         """The reverse, including indirect producers: `server` -> `data`."""
         self._loaded: dict[str, RecordedUnit | NylError] = {}
@@ -302,7 +304,6 @@ class Teardowns:
         self._current_directories: dict[str, tuple[CurrentDirectory, ...]] = {}
         """Unit -> the result of `work.current_directories`. `_check_exclusions` fills it for `begin`."""
         self._claims_requested: set[str] = set()
-        """The units whose claims have been requested."""
 
     # The scheduler's interface
 
