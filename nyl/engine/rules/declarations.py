@@ -95,7 +95,8 @@ def decide_policy(
     """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
     `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
-    in nyl's state. `inherited(a, b)` returns whether the Retain policy of commit a is part of commit b's history.
+    in nyl's state, which can add Retain but never cancel it. `inherited(a, b)` returns whether the Retain policy of
+    commit a is part of commit b's history.
 
     Retain wins over Teardown, unless a later commit changes that Retain to Teardown. A rollback or an old branch that
     never had the Retain cannot cancel it. A later Teardown also replaces a policy that could not be rendered (None).

@@ -23,7 +23,7 @@ Results = Mapping[str, Mapping[str, Any]]
 _FAILURES = (Result.FAILED, Result.UNCERTAIN)
 _WAITS = (Result.AWAITING_APPROVAL, Result.BLOCKED)
 _DEPLOYED = (Result.CURRENT, Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.DRIFTED, Result.HELD)
-"""The results that count as deployed. Without HELD, a long hold would leave no version to roll back to."""
+"""A drifted unit was deployed before it drifted. Without HELD, a long hold would leave no version to roll back to."""
 
 
 def undeployed_units(

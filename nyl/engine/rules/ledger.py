@@ -220,7 +220,7 @@ class Ledger(Struct, dict=True):
     def settle(self, unit: str, key: str | None) -> None:
         """Import the result that a dead run left for a unit, if any.
 
-        `key` is the unit's current execution key, or None if it has none. It shows whether the result is outdated.
+        `key` is the unit's current execution key, or None if it has none. It decides whether the result still applies.
         """
         settled = self.takeover.settle(unit, key, self.snapshot)
         if settled is None:
@@ -344,7 +344,7 @@ def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: I
     """Return `moved`, in which `units` have their new names, with their attempts and failures from `target`.
 
     Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. `target` has that
-    failed record, which the rename replaces. Its attempt is kept, because it may have had effects.
+    failed record, which the rename replaces. Its attempt is kept, unless it had the same inputs as `db`.
     """
     desired = dict(moved.desired)
     observed = dict(moved.observed)
@@ -495,7 +495,8 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, ownership_set:
         return False
     if unit.name not in ownership_set:
         return True
-    # The environment already had this name next to the leaving unit. Only a `movedFrom` then suggests a rename.
+    # The environment already had this name next to the leaving unit. Without a `movedFrom`, it was reused for
+    # something else.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 

@@ -107,7 +107,7 @@ def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
         still_exists = document.unit.uid in uid_after.values()
         if document.unit.uid is None or still_exists:
             continue
-        # If `db` was removed and `store` was then renamed to `db`, skip `db`. The importing run repeats that rename.
+        # If renaming `store` to `db` replaced an older record of `db`, skip it. The importing run repeats that rename.
         is_taken_by_renamed_unit = unit in uid_after and uid_after[unit] in earlier_uids
         if not is_taken_by_renamed_unit:
             yield unit, document
