@@ -268,9 +268,9 @@ class NewerTip:
     def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
         """Compare a unit's receipt with the source commit and with a later commit.
 
-        `later` is None if that commit is invalid. It need not be the tip, despite the field `unchanged_at_tip`. The
-        result counts as a revert if the later commit matches the receipt and the source commit does not, or if
-        `reverted` lists a file or field.
+        `later` is None if that commit is invalid or does not declare the environment. It need not be the tip, despite
+        the field `unchanged_at_tip`. The result counts as a revert if the later commit matches the receipt and the
+        source commit does not, or if `reverted` lists a file or field.
         """
         return Execution(
             self._own.prepared.kinds[name],

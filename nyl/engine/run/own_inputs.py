@@ -9,8 +9,8 @@ already show whether someone has edited it. `own_inputs` creates an evaluator, `
 
 Most units' own inputs are just their spec and files. Some also have a *fingerprint*, a hash of further inputs that may
 depend on the producers' values. It comes from the output of the command in `spec.fingerprint`, or from a driver that
-*completes* the spec, for example by rendering a chart. Computing either needs *slots*: reusable checkouts in which
-commands can run.
+*completes* the spec, for example by rendering a chart. An evaluator computes either only if it has *slots*: reusable
+checkouts in which commands can run.
 """
 
 from collections.abc import Mapping
@@ -85,7 +85,7 @@ class OwnInputs(Struct, frozen=True):
         return self.prepared.has_fingerprint(unit.name)
 
     def fingerprint_values(self, unit: CheckedUnit, references: Mapping[str, Any]) -> Mapping[str, Any] | None:
-        """Return the `values` for `digest`: the producers' and the promoted ones, or None without a fingerprint."""
+        """Return the values with which to evaluate a unit at another commit, or None if it has no fingerprint."""
         if not self.has_fingerprint(unit):
             return None
         return {**references, **self.promotions.values(unit)}
