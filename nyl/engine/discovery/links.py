@@ -29,7 +29,7 @@ class StateProducer(Struct, frozen=True):
     environment: str
     unit: str
     state: str | None
-    """The state's location, or None if it is unknown. For a Terragrunt unit, this is the unit's directory."""
+    """The state's location, or None if it is unknown. For a Terragrunt unit, it names the unit's directory."""
     enabled: bool = True
     is_placeholder: bool = False
     """Whether the location includes a workspace name that nyl has guessed, and that a person must still confirm."""

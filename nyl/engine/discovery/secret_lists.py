@@ -3,7 +3,9 @@
 For a job that sets `TF_VAR_analyst: ${{ secrets.ANALYST }}`, `nyl discover` prints a heading and a list:
 
     # .github/workflows/deploy.yml:12, job production
-    secrets = ["TF_VAR_analyst=ANALYST"]
+    secrets = [
+      "TF_VAR_analyst=ANALYST",
+    ]
 
 Here, a *variable* is the `JobVariable` that the job sets, and `TF_VAR_analyst` is its `exported_name`. Its *source* is
 `secrets.ANALYST`, and can also be `vars.NAME`. Variables *conflict* if they set one name from different sources.

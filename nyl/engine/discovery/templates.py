@@ -40,9 +40,9 @@ _ANY_OTHER = "*"
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
     """Return a unit's file. `others` are the same unit's proposals for further environments.
 
-    `placement` has the unit's labels. If `placement.restricted_to` is set, `spec.enabled` lists the environments of the
-    proposals. Otherwise, the labels alone select the unit. The problems that a person must review become comments
-    before `spec`, where they are not templated.
+    `placement` has the unit's labels. If `placement.restricted_to` is set, `spec.enabled` lists the requested
+    environments that no problem disables. Otherwise, the labels alone select the unit. The problems that a person must
+    review become comments before `spec`, where they are not templated.
     """
     units = (unit, *others)
     metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
@@ -219,7 +219,6 @@ def _is_inline(value: Any) -> bool:
 def _literal(value: Any) -> str:
     """Return a Jinja literal without single quotes."""
     if isinstance(value, Mapping):
-        # With the space, nested mappings do not end in `}}`.
         return "{" + ", ".join(f"{_literal(key)}: {_literal(item)}" for key, item in value.items()) + " }"
     if isinstance(value, list):
         return f"[{', '.join(map(_literal, value))}]"

@@ -313,7 +313,7 @@ class Dependent(Struct, frozen=True):
     """None for the producer's own environment."""
     read_error: str = ""
     directory: str | None = None
-    """The producer's directory, if the consumer's Terragrunt files in the source commit refer to it."""
+    """The producer's directory, if the consumer's Terragrunt files, as currently declared, refer to it."""
     is_tombstone_with_retain: bool = False
     """Whether the consumer is a tombstone in another environment, and was recorded with `deletionPolicy: Retain`.
 

@@ -1,4 +1,4 @@
-"""`nyl render`, `nyl diff` and `nyl apply`, which work on one Release file and use kubectl instead of Argo CD.
+"""`nyl render`, `nyl diff` and `nyl apply`, which work on one Release file, without Argo CD.
 
 With `--target staging`, the Release gets the cluster and the inputs of that *target*, a DeploymentTarget. An input can
 come from the files that the target has already published to its branch. See docs/kubernetes/releases.md.
@@ -253,8 +253,8 @@ class _ClusterCommand:
         namespace = self._rendering.namespace or self.cluster.default_namespace()
         objects = self.cluster.resolve(self._rendering.objects, namespace)
         inventory = Inventory(self.cluster, self._rendering.release, namespace, objects)
-        # `inventory.others` are the listed objects that exist and are not in `objects`. With --kind, they include
-        # the Release's objects of other kinds, which are not orphaned.
+        # `inventory.others` are the listed objects that exist and are not in `objects`. With --only-kind, they
+        # include the Release's objects of other kinds, which are not orphaned.
         if not self._is_filtered:
             self._orphaned = list(map(str, inventory.others))
         return objects, inventory
