@@ -92,7 +92,7 @@ class Ended(Struct, frozen=True):
 
     @property
     def is_stopped_by_variable(self) -> bool:
-        """Whether nyl did not start the unit, because the unit would not have done what the operator meant.
+        """Whether nyl stopped the unit before any effect, because it would not have done what the operator meant.
 
         For example, the runner sets a `-target` in `TF_CLI_ARGS`, but the unit does not receive that variable. Its
         teardown would then destroy more than the target.

@@ -286,7 +286,7 @@ class ClaimGuard:
         because `cache` may be its successor. If the resources of `cache` do not exist, it is a different unit, which
         a reconcile would run first. The plan therefore assumes that `cache` has run.
 
-        Call this before the plans start on other threads, because it does not hold the lock throughout.
+        This method does not hold the lock throughout.
         """
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:

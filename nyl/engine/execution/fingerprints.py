@@ -66,7 +66,7 @@ class Fingerprints(Struct):
 
         # The locale is not passed, because another runner's sort order or date format would change the execution key.
         machine = machine_variables(spec, self.runner_variables, with_locale=False)
-        # Select the runner's variables that the program receives. Without a `provider`, it receives no secrets.
+        # Select the runner's variables that the program receives. Without a `provider`, `env.secrets` is skipped.
         admitted = admit_unit(spec, self.environ, provider=None, machine=machine)
         with self.slots.slot() as slot, private_folder() as temporary:
             checkouts = self.workplace(unit.name)

@@ -49,7 +49,7 @@ class PendingRotation(Struct, frozen=True):
     redeploys: bool
     """Whether `secrets.redeploy` is set."""
     obstacles: tuple[OldSecret, ...]
-    """The old secrets of units that cannot run again. `secrets.redeploy` then deploys these keys to no unit."""
+    """The old secrets that `secrets.redeploy` would have to replace, but cannot. It deploys their keys to no unit."""
     unmerged: frozenset[str]
     """The keys whose value in the file is not the newest one of the source commit or the default branch."""
 

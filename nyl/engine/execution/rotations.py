@@ -9,11 +9,12 @@ With `secrets.redeploy` in nyl.toml, `db` and `web` then run again. If `db` cann
 is an *obstacle*. `web` does not run either, because it would receive a password that `db` never sets. A warning lists
 the units that keep an old value, with the --reapply command that updates them.
 
-That command must deploy the secret and no other change. After a rollback or a hotfix with --source, it therefore names
-the deployed commit, the *kept commit*.
+That command must deploy the secret and no other change. After a rollback, or a hotfix of a promoted environment with
+--source, it therefore names the deployed commit, the *kept commit*.
 
 A run uses `check_file` to reject an outdated file, `redeployed_keys` to decide on a unit, `with_versions` to complete a
-receipt, and `warnings` for its report. `nyl plan` and `nyl status` use `plan_warnings`.
+receipt, and `warnings` for its report. `nyl plan` and `nyl status` use `plan_warnings`. None of these methods depends
+on an earlier call to another.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -43,7 +44,10 @@ from nyl.state.model.snapshot import StateSnapshot
 from nyl.units.driver import RecoveryPolicy
 
 _REMINDER_PERIOD = timedelta(days=30)
-"""This long after the file's last edit, a rotation counts as reported, even if no receipt records a warning."""
+"""This long after the file's last edit, a rotation counts as reported, even if no receipt records a warning.
+
+This ends the reminder about a one-off script in an environment that deploys nothing.
+"""
 
 
 class Rotations:
@@ -243,8 +247,8 @@ class Rotations:
     def _needs_warning(self, secret: OldSecret, failed: Collection[str]) -> bool:
         """Return whether to warn about an old secret.
 
-        Most units are listed until they have run again. A unit that may never run again is listed only once, unless its
-        old secret affects other units.
+        Most units are listed until they have run again. A unit that may never run again is listed only until
+        `_was_reported` is true, unless its old secret affects other units.
         """
         # The branch under review predates a rotation. Its value is the older one, and merging it does not undo that.
         if self._commit_under_review and secret.key in self._file.replaced_keys(self._prepared.source):
