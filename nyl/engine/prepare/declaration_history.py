@@ -343,7 +343,10 @@ class _History:
         return self._shallow_roots.isdisjoint(roots)
 
     def changed_words(self, commit: str) -> frozenset[str]:
-        """Return the names of the files that differ from the commit's child, and the words in the resource files."""
+        """Return the names of the YAML, JSON and nyl.toml files that differ between a commit and its child.
+
+        The result also has the words in both versions of those that may declare a resource.
+        """
         if commit not in self._words:
             self._read_batch(first=commit)
         return self._words[commit]

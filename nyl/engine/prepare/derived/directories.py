@@ -45,14 +45,13 @@ class DirectoryEdges:
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
         self._render_errors = Problems()
-        # These cache the `_find_` methods of the same names.
         self._units_by_directory = cache(self._find_units_by_directory)
         self._links = cache(self._find_links)
         self._written_environments = cache(self._find_written_environments)
         self._possible_environments = cache(self._find_possible_environments)
 
     def add(self, environment: Environment, rendering: Rendering) -> Rendering:
-        """Return an environment's rendered units with the derived entries, and a warning for each unmatched link."""
+        """Return an environment's rendered units with the derived entries, and warnings for links that get none."""
         self._environments[environment.name] = environment
         self._renderings[environment.name] = rendering
         units = dict(rendering.units)

@@ -2,7 +2,8 @@
 
 Suppose that `app` reads the Terraform state of `network`. The driver reports that block as a *link*, whose `target`
 names the *resource*, here the state's location, or is None if nyl cannot determine it. The resource's *owner* is the
-unit that provides it. `app` then *follows* `network`: it waits for it, and runs again after it.
+unit that provides it. `app` then *follows* `network`: it runs again after it, and waits for it if the same command
+deploys both.
 
 *Required* producers are those that a unit has without these links, as from `dependsOn` or a reference. *Possible* ones
 also include the owners of its links, and serve to find cycles. A *local* producer is in the consumer's environment, and
@@ -45,7 +46,6 @@ class ResourceEdges:
         self._directories = DirectoryEdges(sources)
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
-        # These cache the `_find_` methods of the same names.
         self._links = cache(self._find_links)
         self._units_by_resource = cache(self._find_units_by_resource)
         self._sensitive_outputs = cache(self._find_sensitive_outputs)

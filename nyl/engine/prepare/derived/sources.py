@@ -232,6 +232,5 @@ def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, su
                 blobs |= objects.read_many([oid])
         return blobs
 
-    # A `TreeListing` is built from sorted `<mode> <oid> TAB <path> NUL` records.
     records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
     return tree.with_entries(TreeListing(os.fsencode("".join(records))), read_blobs)
