@@ -67,7 +67,7 @@ def mirror_push_error(refs: Sequence[PushedRef]) -> NylError | None:
 
 
 def may_store_state_at(environment: StateRefs, url: str) -> bool:
-    """Return whether a push to `url` can reach an environment's state. If not, its refs need no protection."""
+    """Return whether a push to `url` may reach an environment's state. Default refs are protected either way."""
     state_repository = environment.location.repository
     # A state in the project's repository is protected in a push to any URL.
     if state_repository is None:

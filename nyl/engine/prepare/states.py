@@ -84,7 +84,7 @@ class States(Struct, dict=True):
         store                     The remote state, or the local copy with --local. Opened once per environment.
         unchecked, unchecked_at   Like `store`, but opened on each call, and without its check for unpublished work.
         online, store_at          Always the remote state.
-        local                     Always the local copy.
+        local                     The local copy, even without --local.
 
     To save round trips, each fetch also includes the states of the environments in the *batch*, which starts empty.
     """
@@ -207,7 +207,7 @@ class States(Struct, dict=True):
         return found
 
     def preview_refs(self) -> Mapping[str, str]:
-        """Return the commit of each preview's ref, and of the leases and run refs, with at most one fetch."""
+        """Return the commits of the previews' refs and of all default coordination refs, with at most one fetch."""
         remote = own_remote(self.workspace)
         patterns = (*_PREVIEWS.tips, *_PREVIEWS.complete)
         listing = self._fetcher.cached(remote, patterns)

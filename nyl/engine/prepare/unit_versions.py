@@ -54,7 +54,6 @@ class UnitVersions:
         self._workspace = workspace
         self._environment = environment
         self._environment_names = (environment, *sorted(other_names))
-        # These methods cache their results for the life of this instance. They are documented where they are defined.
         self.units_at = cache(self._units_at)
         self._units_with_derived = cache(self._derive_dependencies)
         self.version = cache(self._version)
@@ -175,7 +174,7 @@ class UnitVersions:
         inputs = inputs_of(unit, driver)
         content = workspace.content(commit)
         tree = content.source_tree(workspace.objects, workspace.cache)
-        # `MAIN` stands for the project's directory in this commit, which a field without a revision reads too.
+        # `MAIN` stands for this commit's files, which a field without a revision reads too.
         fields_without_revision = (source.pointer for source in inputs.sources if source.revision is None)
         contents = dict.fromkeys((MAIN, *fields_without_revision), content)
         inputs_in_commit = replace(inputs, files=tuple(globs for globs in inputs.files if globs.source in contents))

@@ -163,7 +163,7 @@ class _Producers(Struct, frozen=True):
 
 
 CompletionOf = Callable[[CheckedUnit, Mapping[str, Any]], Completion | None]
-"""Completes a resolved spec. Only `cached_completions` returns None, on a cache miss. Raises NylError."""
+"""Completes a resolved spec, or returns None if the result would have to be computed. Raises NylError."""
 
 
 class _Completions(Struct):
@@ -255,7 +255,7 @@ def source_analysis(unit: RenderedUnit, driver: Driver) -> "SourceAnalysis | Non
 
 
 def analyzes_sources(units: Iterable[RenderedUnit], driver_of: Callable[[RenderedUnit], Driver]) -> bool:
-    """Return whether any driver finds dependencies in its unit's files. If not, callers skip importing that code."""
+    """Return whether any driver looks for dependencies in its unit's files. If not, callers skip loading that code."""
     return any(hasattr(driver_of(unit), "source_analysis") for unit in units)
 
 
