@@ -55,7 +55,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
     recorded = units.read((document,))[name]
     if isinstance(recorded, NylError):
         raise recorded
-    # nyl 0.1.0 accepted empty secrets, so allow them for a unit that this version may have deployed.
+    # nyl 0.1.0 accepted empty secrets, so allow them for a unit that it may have deployed.
     allows_empty_secrets = predates_empty_secret_check(document, snapshot.observed.get(name))
     receipt = ReceiptFacts(allows_empty_secrets=allows_empty_secrets)
 

@@ -1,6 +1,6 @@
 """`nyl get`: list what the project declares and nyl's state records, or read one value.
 
-Each subcommand has one public function, such as `list_outputs` for `nyl get outputs`. Most return one row per item.
+Each public function implements one subcommand, as `list_outputs` does `nyl get outputs`. Most return one row per item.
 `output_value` and `artifact_value` return the value that a unit would receive from a reference such as `fromUnit`.
 
 `names` are the environments given with -e, or empty for all. A `revision` parameter is a commit of nyl's state to read
@@ -213,7 +213,7 @@ def list_promotions(workspace: Workspace, names: Sequence[str], revision: str | 
         return {"environment": name, "applied": summary.applied, **problem, **stored}
 
     states, selected = _states_and_names(workspace, names)
-    # A missing state is an error only for an environment that was named.
+    # Without `revision`, a missing state is an error only for an environment that was named.
     read = _snapshot if names else _snapshot_if_initialized
     return [
         entry(name, snapshot, record)
@@ -258,7 +258,8 @@ def output_value(
 ) -> Any:
     """Resolve an output as a reference would. Raises NYL-VALUE-UNRESOLVED if the unit has no current receipt.
 
-    With `allow_stale`, an outdated receipt is read anyway, with a warning.
+    With `allow_stale`, an outdated receipt is read anyway, with a warning. The error is still raised if no value is
+    recorded.
     """
     # `pointer` is a reference's location in a unit's spec. It is empty for a reference from the command line.
     reference = Reference(pointer="", producer=UnitAddress(unit, environment), output=output)
