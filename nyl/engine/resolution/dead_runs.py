@@ -198,6 +198,8 @@ def _is_newer_than_state(ref: RunRef, snapshot: StateSnapshot) -> bool:
 def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"]) -> StateSnapshot:
     """Read the state, and make sure that it lacks no results of a dead run. The lease is not kept.
 
+    Use this in a command that does other work before it writes.
+
     If a dead run is not imported yet, this calls `take` to request the lease. That request waits until another command
     has imported the run, or raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED. A run that may still be alive is ignored.
     """

@@ -221,7 +221,8 @@ def hotfix_loss_warnings(
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
-    # A rollback pauses the environment. The pause's `current_commit` is the restored commit until a hotfix replaces it.
+    # A rollback pauses the environment. If it covered all units, the pause's `current_commit` is the restored commit
+    # until a hotfix replaces it.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:

@@ -1,7 +1,7 @@
 """Keep a hotfix or a rollback from running a removed unit as if it were new.
 
-A *former unit* is one that a later commit released, or moved to another environment, but that the source commit still
-declares. Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares it
+A *former unit* is one that was released, or moved to another environment. An older source commit may still declare it.
+Suppose that a one-off script ran in version 1 and was removed in version 2. A hotfix of version 1 declares the script
 again, and the state no longer has its receipt, so it would run a second time. `recall_former_units` therefore restores
 the receipt from the state's history. A moved unit is skipped instead, and its consumers read it in its new environment.
 
@@ -144,7 +144,7 @@ def _removed_scripts_with_records(
         if name not in recorded or not unit.is_script:
             continue
         document = recorded[name]
-        # A script with a teardown is never released. A script with `forwardOnly: true` has its own warning.
+        # A script with a teardown is normally torn down, not released. A forward-only script has its own warning.
         if "teardown" in document.spec or is_forward_only(document.spec):
             continue
         if any(forks.rolls_back_removal(document, commit) for commit in newer_commits):

@@ -1,8 +1,8 @@
 """Resolve each unit's references, compute its execution key and decide whether it runs.
 
-Suppose that `web` reads an output of `db`. `web` is blocked until `db` is *readable*: it has a receipt, and is current
-or held. The attestations that `web` requires must have passed too. The output is then included in the execution key of
-`web`, so a new value runs `web` again.
+Suppose that `web` reads an output of `db`. `web` is blocked until `db` is *readable*: it has a current receipt, or is
+held and has any receipt. The attestations that `web` requires must have passed too. The output is then included in the
+execution key of `web`, so a new value runs `web` again.
 
 Start at `Resolver._resolve`. It gathers the facts, and `engine/rules/decision.py` decides. A unit whose producers are
 readable passes through four steps:
@@ -10,8 +10,8 @@ readable passes through four steps:
 1. `_evaluate` computes its execution key. This is slow if the unit has a *fingerprint*, a command whose output is part
    of the key, or if its driver *completes* the spec, for example by rendering manifests.
 2. `_compare_with_state` makes the unit ready if that key differs from its receipt's. A retry, a rotated secret or a new
-   execution of a dependency with `rerun: true` also makes it ready. After a failure that nyl may not retry, the unit
-   stays stopped, whatever its key.
+   execution of a dependency with `rerun: true` also makes it ready. After a failed or uncertain execution that nyl may
+   not retry, the unit stays stopped, whatever its key.
 3. `_resolve_forward_only` skips a *forward-only* unit (`forwardOnly: true`) if the source commit has an older version
    of it. This keeps a rollback from running an old migration against a newer database.
 4. `_apply_run_rules` also runs a current unit for --reapply, for drift, after `nyl exec` or to repeat an outdated
@@ -128,7 +128,7 @@ class Resolution(Struct, frozen=True):
     references: Mapping[str, Any] = {}
     """The values of the unit's references, by pointer."""
     kept_commit: str | None = None
-    """For a forward-only unit that is skipped, the commit of its receipt. The unit's record stays unchanged."""
+    """For a forward-only unit that is skipped, the commit of its receipt. Its desired document is kept too."""
     awaits_retry: bool = False
     """Whether a skipped unit has a failure that needs `nyl recover --retry` before it can run again."""
     retest: Retest | None = None
@@ -351,7 +351,8 @@ class Resolver:
         # A dependency with `rerun: true` can run again with the same key, as for a drift repair. `_decide` detects that
         # by comparing the dependency's run ID, which is not part of the key, with the ID in this unit's receipt.
         inputs = with_dependency_runs(inputs, spec, lambda address: receipts.get(address.seen_from(environment)))
-        # The unit keeps its receipt's key if only unused files, or the `sensitive` marks of its outputs, have changed.
+        # The unit keeps its receipt's key if only unused files differ. A unit that is unsafe to repeat also keeps it
+        # if outputs were only marked as `sensitive`.
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
         # The unit also runs again after a "followed" producer, whose resources it reads, as through a remote state.
         followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
