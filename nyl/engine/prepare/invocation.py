@@ -237,7 +237,7 @@ def open_invocation(
 
     Raises errors that concern the whole selection, such as an unknown name or a cycle. Others are kept in `failures`.
 
-    A command that executes no units passes `requires_promotion=False`. An environment that still awaits its first
+    A command that executes no units can pass `requires_promotion=False`. An environment that still awaits its first
     promotion is then rendered at its last reconciled commit, or at HEAD. `nyl plan --promote` passes `promotions`: by
     promotion path, the records to use instead of the stored ones.
     """

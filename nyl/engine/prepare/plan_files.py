@@ -40,7 +40,7 @@ class _Section(Struct, frozen=True):
     project: str | None = None
     """The `project_digest` of the planned project. None after a failure, with --teardown, or from an older nyl."""
     replaces: str | None = None
-    """The commit that was deployed when the plan was made."""
+    """The commit that was deployed when the plan was made. Set only if that deployment or the plan used --source."""
     diagnostics: tuple[_Diagnostic, ...] = ()
 
     def as_reviewed_plan(self, file_digest: str) -> ReviewedPlan:

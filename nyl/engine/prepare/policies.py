@@ -53,7 +53,7 @@ class PolicyVersion(Struct, frozen=True):
     def place(self, workspace: Workspace) -> UnitCheckouts:
         """Describe the directory in which the program runs. Raises NYL-SOURCE-INPUT.
 
-        The directory has the policy's `files`, or the whole commit if the policy lists none.
+        The directory has the policy's `files`, or the whole commit if that field is not set.
         """
         content = self.content
         paths = None if self.policy.files is None else _declared_files(self.policy, content)

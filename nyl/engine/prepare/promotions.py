@@ -171,7 +171,7 @@ def confirm_promotion(prepared: PreparedEnvironment, snapshot: StateSnapshot) ->
 def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> int | None:
     """Return the sequence of the newest promotion that this reconcile will apply.
 
-    The result is None if there is no promotion, or if the run deploys another commit than the promoted one.
+    The result is None if there is no promotion, or if the run overrides the promoted commit, as with --source.
     """
     if prepared.environment.source.promotion_path is not None and prepared.source.promotion is None:
         return None

@@ -87,7 +87,7 @@ def open_publication(workspace: Workspace, publication: Publication, *, offline:
 
 
 def peek_publication(workspace: Workspace, publication: Publication) -> PublishedFolder | None:
-    """Return a target's published tree for a caller that can do without it, such as to reuse rendered files.
+    """Return a target's published tree for reading only, such as to reuse rendered files.
 
     The result is None with --local, or if the branch cannot be fetched quickly.
     """

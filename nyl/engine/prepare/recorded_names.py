@@ -85,7 +85,7 @@ class RecordedNames:
     def used_as(self, producer: Producer, commits: Collection[str]) -> set[str]:
         """Return the current names of the units that may be the `producer` that a consumer has recorded.
 
-        The consumer was deployed from one of `commits`. A name that this state does not know is returned unchanged.
+        The consumer was deployed from one of `commits`. An unknown name in this environment is returned unchanged.
         """
         if producer.uid in self._names_by_uid:
             return {self._names_by_uid[producer.uid]}

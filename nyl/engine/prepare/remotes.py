@@ -174,7 +174,7 @@ class SourceRemote:
                 wanted.update(self._candidate_refs(revision))
 
     def tips(self, *refs: str) -> dict[str, str]:
-        """Return the tip of each ref that exists, by ref. A command fetches each ref once, without its history."""
+        """Return the tip of each ref that exists, by ref. Those not fetched yet are fetched without their history."""
         if isinstance(self.refs, WatchingRemote):
             self._fetch_with_watched(refs)
             fetched = self._workspace.watched_refs.fetched
@@ -301,7 +301,7 @@ class SourceRemote:
     def revision(self, revision: str) -> str:
         """Return the commit of a Git revision, and fetch it if necessary. Raises NYL-SOURCE-MISSING.
 
-        A name is looked up among the remote's branches and tags first, and then in the project's clone.
+        A name is looked up among the remote's branches and tags. For the project's repository, the clone is tried next.
         """
         if _LOCAL_EXPRESSION.match(revision):
             return self._evaluate(revision, revision)

@@ -151,7 +151,7 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
 
 
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
-    """Fetch the tips to which a source commit's branch has moved on, and map each tip to its ref.
+    """Fetch the tips to which a protected source commit's branch has moved on, and map each tip to its ref.
 
     The branch is the first of these that applies:
 
