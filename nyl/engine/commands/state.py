@@ -3,7 +3,7 @@
 Each subcommand has its own entry point. For example, `nyl state forget --unit db` calls `forget`, in which `operate`
 takes the lease and commits the `StateChange` that `forget_change` returns. The resources of `db` remain.
 
-`_forget_obstacle` says which units can be forgotten. A state can be deleted once no unit has an incarnation.
+`_check_forgettable` says which units can be forgotten. A state can be deleted once no unit has an incarnation.
 """
 
 from collections.abc import Mapping, Sequence
@@ -218,7 +218,7 @@ def forget_change(snapshot: StateSnapshot, units: Sequence[str]) -> StateChange:
 
 
 def _init_request(workspace: Workspace, author: Identity | None) -> "InitRequest":
-    from nyl.state.init import InitRequest  # imported here to keep start-up fast
+    from nyl.state.init import InitRequest
 
     return InitRequest(commit_identity(workspace, author), runner_name(workspace.environ), nyl.__version__)
 
