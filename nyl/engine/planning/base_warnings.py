@@ -81,7 +81,7 @@ class _BaseWarnings:
                 before = workspace.project_at(base).environments.get(name)
                 return before is not None and before.values == workspace.worktree.environments[name].values
             case Code.STATE_MISSING:
-                return False  # A missing state does not depend on the commit, so this warning is never compared.
+                return False  # A missing state does not depend on the commit, so the base need not be rendered.
             case Code.SOURCE_OVERRIDE_ENDED:
                 # The next run undoes a hotfix that was deployed with --source. This merge would start that run, so the
                 # warning belongs to the pull request, although the base lacks the hotfix too.
@@ -112,7 +112,7 @@ class _BaseWarnings:
         return None
 
     def _find_state_warnings(self, environment: str) -> tuple[Diagnostic, ...]:
-        """Return the warnings from comparing the base's units with the state, such as about a pending attestation.
+        """Return the warnings from comparing the base's units with the state, such as about a failed attestation.
 
         This runs no unit's `fingerprint` command.
         """

@@ -123,7 +123,7 @@ class _Comparison:
             for row in section.units
             if _has_work(row)
         }
-        # Each `_find_x` is called through its cache, `_x`.
+        # The plan lists producers first, so a consumer finds their origins in this cache.
         self._origin = cache(self._find_origin)
         self._environment_origin = cache(self._find_environment_origin)
         self._sides = cache(self._find_sides)

@@ -39,7 +39,8 @@ _NEEDS_MOCKS = Failed(
 class ModuleChecks:
     """Checks the units of one environment.
 
-    Call `note_mocks` for each successful plan. `without_usable_plan` then lists the units that `own_errors` must check.
+    Call `note_mocks` with the plan of each unit that is expected to run. `without_usable_plan` then lists the units
+    that `own_errors` must check.
     """
 
     def __init__(self, survey: Survey, inputs_may_change: Callable[[CheckedUnit], bool]) -> None:
@@ -102,7 +103,7 @@ class ModuleChecks:
     def _is_blocked_terraform(self, row: UnitReport) -> bool:
         """Return whether a pull request's Terraform unit gets no provisional plan, because it will not run.
 
-        Such a unit is held, or waits for something other than its producers, such as a promotion.
+        Such a unit is held, or waits for something that the reconcile does not provide, such as a promotion.
         """
         prepared = self._survey.prepared
         if not prepared.source.is_proposal or row.unit not in prepared.units:

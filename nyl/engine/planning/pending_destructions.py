@@ -57,6 +57,7 @@ def shared_destructions(
     * The resource was moved, and a plan lists only the new address. After a move from `disk.a` to `disk.b`, a proposed
       `replace disk.b` matches the base's `replace disk.a`.
     * Either plan masks a secret in the address, as in `db["***"]`, with or without a suffix that tells secrets apart.
+      The other plan may not mask it.
     """
     # A `leftover` is an object that a failed apply left behind. The pull request that fixes the failure may destroy it.
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
@@ -128,7 +129,7 @@ def _plan_with_producers(
     for section in planner.sections():
         for row in section.units:
             address = UnitAddress(row.unit, section.environment)
-            # The planner keeps a forecast only for the units that may run. No other unit has a waiting destruction.
+            # The planner keeps a forecast only for the units that may run.
             if forecast := planner.forecasts.get(address):
                 # Take the key from the forecast, because the row of a unit that waits for a producer has none.
                 plans[address] = replace(row, execution_key=forecast.key)

@@ -142,7 +142,7 @@ class UnitChanges:
         """Yield one item per changed file: its removed and added lines, or its path if no line differs."""
         before = _input_files(old, name)
         after = _input_files(new, name)
-        # Each file is a pair of the spec field that includes it, and its path.
+        # Each file is a pair of its source field, which is empty for the source commit, and its path.
         changed = {file for file in before.keys() | after.keys() if before.get(file) != after.get(file)}
         old_texts = self._read(self._base, {path for _field, path in changed & before.keys()})
         new_texts = self._read(self._commit, {path for _field, path in changed & after.keys()})

@@ -99,7 +99,8 @@ def _plan_environment(
     recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
-    # A teardown by name proceeds despite `deletionPolicy: Retain` and declared consumers, with a warning.
+    # A teardown by name proceeds with a warning despite `deletionPolicy: Retain`, and despite declared consumers if
+    # the unit will be created again.
     override_warnings = tuple(request_warnings(ledger, named or frozenset()))
     # `preview` decides whether each teardown could start, and stores the decisions in `lifecycle`. Nothing runs, so
     # `deletions` collects them with an empty outcome.
