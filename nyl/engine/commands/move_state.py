@@ -348,7 +348,7 @@ class _UnitMove(Struct, frozen=True):
     def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Copy the units to the new state, and return the change that removes them from the old one."""
         environments = dict.fromkeys(self.units, self.operation.environment)
-        # `moved` is the whole old state, in which the moving units and all references to them have the new environment.
+        # `moved` is the whole old state, with the new environment in the moving units and in the dependencies on them.
         moved = Renaming(old_state.environment, environments=environments).snapshot(old_state)
         # Write the new state under its own lease, while the old state's lease is still held.
         operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, moved))

@@ -109,8 +109,10 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
     """Return an environment's base, or None if the pushed commit is to be planned without a merge.
 
     `default` is the default branch, and `pushed` has the refs that the push updates. The environment may deploy several
-    branches. A pushed one is preferred, then the default branch, then the others. If none of them exists on the remote,
-    the base is the default branch.
+    branches. A pushed one is preferred, then the default branch, then the others. If none of them is pushed or exists
+    on the remote, the base is the default branch.
+
+    There is no base if the push creates that branch, or includes a tag that the environment deploys.
     """
     default = _full_ref(default)
     patterns = _deployed_ref_patterns(environment)
