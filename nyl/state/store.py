@@ -20,7 +20,7 @@ from nyl.git.repository import Repository
 from nyl.git.updates import RefStore
 from nyl.project.resources import StateLocation
 from nyl.state.model.coordination import Lease, is_foreign
-from nyl.state.model.documents import Data, Hold, StateRecord
+from nyl.state.model.documents import Data, Hold, ObservedUnit, StateRecord
 from nyl.state.model.paths import RunRefKind, StatePaths, StateRefs
 from nyl.state.model.snapshot import Renaming, RunRef, StateSnapshot
 from nyl.state.storage.access import SeenRefs, StateAccess
@@ -101,17 +101,18 @@ class StateStore:
         refs have moved.
         """
         commits = self._access.fetcher.cached(self._access.remote, self.refs.patterns) if cached else None
-        seen = self._access.look() if commits is None else RefTips(self.refs, commits)
+        tips = self._access.look() if commits is None else RefTips(self.refs, commits)
         try:
-            return self._access.snapshot(seen)
+            return self._access.snapshot(tips)
         except NylError as error:
-            is_partial = (seen.at(self.refs.desired) is None) != (seen.at(self.refs.observed) is None)
-            if error.diagnostic.code is Code.STATE_MISSING and not is_partial:
+            has_desired = tips.at(self.refs.desired) is not None
+            has_observed = tips.at(self.refs.observed) is not None
+            if error.diagnostic.code is Code.STATE_MISSING and has_desired == has_observed:
                 raise
-            again = self._access.look()
-            if again.commits == seen.commits:
+            new_tips = self._access.look()
+            if new_tips.commits == tips.commits:
                 raise
-            return self._access.snapshot(again)
+            return self._access.snapshot(new_tips)
 
     def read_unleased(self) -> StateSnapshot | None:
         """Return the state from a recent fetch, unless there is none or it shows the refs of a lease or a run.
@@ -179,14 +180,15 @@ class StateStore:
         has_renames = any(changed.intersection(document.former_names) for document in snapshot.desired.values())
         if not has_renames or access.repository.resolve(observed_commit) is None:
             return changed
-        earlier = access.documents.state(observed_commit, observed_commit).observed
-        names = {document.unit.uid: unit for unit, document in snapshot.observed.items() if document.unit.uid}
-        renames = {old: new for old, each in earlier.items() if (new := names.get(each.unit.uid or "", old)) != old}
-        renamed = Renaming(snapshot.environment, renames).snapshot(replace(snapshot, observed=earlier)).observed
-        started = {document.unit.uid for ref in runs for document in ref.desired.values()}
-        return changed - {
-            unit for unit, each in snapshot.observed.items() if each.unit.uid in started and renamed.get(unit) == each
+        earlier = access.documents.state(desired_commit=observed_commit, observed_commit=observed_commit).observed
+        earlier_with_new_names = _with_current_names(earlier, snapshot)
+        started_uids = {start_record.unit.uid for ref in runs for start_record in ref.desired.values()}
+        only_renamed = {
+            unit
+            for unit, document in snapshot.observed.items()
+            if document.unit.uid in started_uids and earlier_with_new_names.get(unit) == document
         }
+        return changed - only_renamed
 
     def initialize(self, founder: "InitRequest") -> StateRecord:
         """Create the state. Raises NYL-STATE-EXISTS and NYL-PUSH-REFUSED."""
@@ -202,8 +204,8 @@ class StateStore:
         self._access.check_movable()
         return initialize_anew(self._access, self._with_project(founder))
 
-    def _with_project(self, founder: "InitRequest") -> "InitRequest":
-        return replace(founder, project=self._owner.record()) if self._owner else founder
+    def _with_project(self, request: "InitRequest") -> "InitRequest":
+        return replace(request, project=self._owner.record()) if self._owner else request
 
     def break_lease(self, identity: Identity, reason: str, run: str | None = None) -> Lease | None:
         """Break the lease and return it; None if it is not held.
@@ -236,3 +238,15 @@ class StateStore:
 
         self._access.check_movable()
         return open_session(self._access, request, wait, self._owner)
+
+
+def _with_current_names(earlier: Mapping[str, ObservedUnit], snapshot: StateSnapshot) -> Mapping[str, ObservedUnit]:
+    name_by_uid = {document.unit.uid: unit for unit, document in snapshot.observed.items() if document.unit.uid}
+    renames = {}
+    for old_name, document in earlier.items():
+        uid = document.unit.uid
+        new_name = name_by_uid.get(uid, old_name) if uid else old_name
+        if new_name != old_name:
+            renames[old_name] = new_name
+    earlier_state = replace(snapshot, observed=earlier)
+    return Renaming(snapshot.environment, renames).snapshot(earlier_state).observed

@@ -41,7 +41,7 @@ class _Commit(Struct, frozen=True):
     trailers: Mapping[str, str]
 
     @property
-    def transition(self) -> tuple[str | None, str]:
+    def key(self) -> tuple[str | None, str]:
         """Identifies the transition on both branches, even after a rewrite has changed the commit IDs in messages."""
         return self.trailers.get(RUN_ID), _COMMIT_ID.sub("", self.message)
 
@@ -50,10 +50,14 @@ class _Branch(Struct, frozen=True):
     ref: str
     commits: tuple[str, ...]
     """The commits from the tip back to `last`."""
-    last: _Commit
+    last_transition: _Commit
     """The environment's last transition."""
-    read: str | None
+    other_tip: str | None
     """The other branch's tip at the time of `last`."""
+
+    @property
+    def tip(self) -> str:
+        return self.commits[0]
 
 
 class Disagreement(Struct, frozen=True):
@@ -81,14 +85,16 @@ class BranchComparison(Struct, frozen=True):
 
         `fetch_history` completes a shallow clone's state history, and returns whether any of it was missing.
         """
-        found = self._compare(desired, observed, limit, fetch_history) if desired != observed else None
+        if desired == observed:
+            return None
+        found = self._compare(desired, observed, limit, fetch_history)
         if found and fetch_history():
             found = self._compare(desired, observed, limit, fetch_history)
         if found is None:
             return None
         behind, ahead = found
-        twins = (commit.oid for commit in self._walk(ahead.last.oid) if commit.transition == behind.last.transition)
-        return Disagreement(behind.ref, ahead.ref, ahead.last.trailers.get(RUN_ID, ""), next(twins, behind.read))
+        run = ahead.last_transition.trailers.get(RUN_ID, "")
+        return Disagreement(behind.ref, ahead.ref, run, matching=self._matching_commit(behind, ahead))
 
     def _compare(
         self, desired_tip: str, observed_tip: str, limit: int | None, fetch_history: Callable[[], bool]
@@ -96,37 +102,47 @@ class BranchComparison(Struct, frozen=True):
         """Return the branch that is behind and the one that is ahead."""
         desired = self._branch(self.refs.desired, desired_tip, READ_OBSERVED, limit)
         observed = self._branch(self.refs.observed, observed_tip, READ_DESIRED, limit)
-        if desired is None or observed is None or desired.last.transition == observed.last.transition:
+        if desired is None or observed is None:
             return None
-        orders = ((observed, desired), (desired, observed))
-        for earlier, later in orders:
-            if later.read in earlier.commits:
+        if desired.last_transition.key == observed.last_transition.key:
+            return None
+        for behind, ahead in ((observed, desired), (desired, observed)):
+            if ahead.other_tip in behind.commits:
                 # The last transition is on one branch only. That is correct if it had nothing to write to the other.
-                return (earlier, later) if self._lacks_results(desired_tip, observed_tip, later) else None
-        if desired.read or observed.read:
+                return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
+        if desired.other_tip or observed.other_tip:
             fetch_history()
-        lost = [
+        return self._compare_ancestry(desired, observed)
+
+    def _compare_ancestry(self, desired: _Branch, observed: _Branch) -> tuple[_Branch, _Branch] | None:
+        losses = [
             (behind, ahead)
-            for behind, ahead in orders
-            if ahead.read and not is_ancestor(self.repository, ahead.read, behind.commits[:1])
+            for behind, ahead in ((observed, desired), (desired, observed))
+            if ahead.other_tip and not is_ancestor(self.repository, ahead.other_tip, [behind.tip])
         ]
         # If neither branch has what the other read, both were rewritten together and their commit IDs changed.
-        if len(lost) != 1:
+        if len(losses) != 1:
             return None
-        behind, ahead = lost[0]
-        if self._has_outdated_ids(behind, ahead) and not self._lacks_results(desired_tip, observed_tip, ahead):
-            return None
+        behind, ahead = losses[0]
+        if self._has_outdated_ids(behind, ahead):
+            return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
         return behind, ahead
+
+    def _matching_commit(self, behind: _Branch, ahead: _Branch) -> str | None:
+        for commit in self._walk(ahead.last_transition.oid):
+            if commit.key == behind.last_transition.key:
+                return commit.oid
+        return behind.other_tip
 
     def _has_outdated_ids(self, behind: _Branch, ahead: _Branch) -> bool:
         """Check whether the last transition that both branches have names different commits on each.
 
         `git filter-repo` rewrites one branch after the other, so the first one keeps the old IDs of the second.
         """
-        messages = {commit.transition: commit.message for commit in self._walk(behind.last.oid)}
-        for commit in self._walk(ahead.last.oid):
-            if commit.transition in messages:
-                return commit.message != messages[commit.transition]
+        messages = {commit.key: commit.message for commit in self._walk(behind.last_transition.oid)}
+        for commit in self._walk(ahead.last_transition.oid):
+            if commit.key in messages:
+                return commit.message != messages[commit.key]
         return False
 
     def _branch(self, ref: str, tip: str, read_trailer: str, limit: int | None) -> _Branch | None:
@@ -137,7 +153,7 @@ class BranchComparison(Struct, frozen=True):
             if ENVIRONMENT not in commit.trailers:
                 return None
             if commit.trailers[ENVIRONMENT] == self.refs.environment and self._may_change_state(commit):
-                return _Branch(ref, tuple(commits), commit, commit.trailers.get(read_trailer))
+                return _Branch(ref, tuple(commits), last_transition=commit, other_tip=commit.trailers.get(read_trailer))
         return None
 
     def _may_change_state(self, commit: _Commit) -> bool:
@@ -157,17 +173,20 @@ class BranchComparison(Struct, frozen=True):
             yield _Commit(oid, parent, message, parse_transition(message, with_summary=False).trailers)
             oid = parent
 
-    def _lacks_results(self, desired: str, observed: str, later: _Branch) -> bool:
+    def _lacks_results(self, desired: _Branch, observed: _Branch, ahead: _Branch) -> bool:
         """Check whether the other branch's documents contradict the last transition on `later`."""
         try:
-            state = self.documents.state(desired, observed)
+            state = self.documents.state(desired.tip, observed.tip)
         except NylError:
             return False  # the caller reports a corrupt document when it reads the state
         if state.record is None:
             return False
-        is_lost = _is_lost_from_observed if later.ref == self.refs.desired else _is_lost_from_desired
-        results = unit_results(later.last.message).items()
-        return bool(state.observed.keys() - state.desired.keys()) or any(is_lost(state, *entry) for entry in results)
+        is_lost = _is_lost_from_observed if ahead.ref == self.refs.desired else _is_lost_from_desired
+        results = unit_results(ahead.last_transition.message)
+        units_without_desired_document = state.observed.keys() - state.desired.keys()
+        if units_without_desired_document:
+            return True
+        return any(is_lost(state, unit, entry) for unit, entry in results.items())
 
 
 def _is_lost_from_observed(state: StateDocuments, unit: str, entry: Mapping[str, Any]) -> bool:

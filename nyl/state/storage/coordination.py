@@ -36,11 +36,11 @@ _T = TypeVar("_T")
 ROOT_UNITS = 1000
 """The number of units whose files are at the root, where every nyl version finds them."""
 PART_UNITS = 100
-_PART = re.compile(r"\Aparts/\d+/")
+_PART_PREFIX = re.compile(r"\Aparts/\d+/")
 
-_MARKER = run_checkpoint(".parts")
+_PARTS_MARKER = run_checkpoint(".parts")
 """Makes versions that do not read `parts/` stop with NYL-STATE-VERSION instead of losing those results."""
-_MARKER_CONTENT = b"apiVersion: gitops.nyl/v1+parts\n"
+_PARTS_MARKER_CONTENT = b"apiVersion: gitops.nyl/v1+parts\n"
 
 _LOSSES = {
     None: "results remain on the run refs, and the next run imports them",
@@ -76,8 +76,13 @@ class RefTips(Struct, frozen=True):
 
     def of_runs(self, kind: RunRefKind) -> dict[str, str]:
         """Return the commits of one kind of per-run ref, by run."""
-        found = ((self.refs.parse_run(ref), commit) for ref, commit in self.commits.items())
-        return {parsed[1]: commit for parsed, commit in found if parsed and parsed[0] is kind}
+        by_run = {}
+        for ref, commit in self.commits.items():
+            if parsed := self.refs.parse_run(ref):
+                ref_kind, run = parsed
+                if ref_kind is kind:
+                    by_run[run] = commit
+        return by_run
 
 
 class CoordinationReader:
@@ -89,26 +94,26 @@ class CoordinationReader:
         self._objects = objects
         self._documents = documents
         self._refs = refs
-        self._delete = delete
+        self._delete_command = delete
 
     def lease(self, commit: str) -> Lease:
         """Read the lease at a commit."""
-        with self._ref_errors(self._refs.lease, commit):
+        with self._explaining_corruption(self._refs.lease, commit):
             lease = self._documents.one(codec.LEASE, self._file(commit, LEASE_FILE))
             check_environment(Origin(commit, LEASE_FILE), lease.environment, self._refs.environment)
             return lease
 
     def run(self, run: str, commit: str) -> RunRef:
         """Read a run ref."""
-        with self._ref_errors(self._refs.run(run), commit):
-            return self._run(run, commit)
+        with self._explaining_corruption(self._refs.run(run), commit):
+            return self._read_run(run, commit)
 
     def kept(self, run: str, commit: str) -> RunRef:
         """Read an evidence ref."""
-        with self._ref_errors(self._refs.evidence(run), commit):
-            return self._run(run, commit)
+        with self._explaining_corruption(self._refs.evidence(run), commit):
+            return self._read_run(run, commit)
 
-    def _run(self, run: str, commit: str) -> RunRef:
+    def _read_run(self, run: str, commit: str) -> RunRef:
         files = merge_parts(self._files(commit))
         origin = Origin(commit, RUN_FILE)
         if RUN_FILE not in files:
@@ -119,9 +124,9 @@ class CoordinationReader:
             raise corrupt(origin, f"it is the record of run {record.run}, not of {run}")
         desired = self._documents.units(codec.DESIRED_UNIT, _files_by_name(files, "desired/units/"))
         checkpoints = self._documents.units(codec.CHECKPOINT, _files_by_name(files, "checkpoints/"))
-        stored = _artifacts(files)
+        artifact_files_by_stem = _artifact_files(files)
         for unit, checkpoint in checkpoints.items():
-            artifact_files = stored.get(file_stem(unit), {})
+            artifact_files = artifact_files_by_stem.get(file_stem(unit), {})
             artifacts = self._documents.checkpoint_artifacts(checkpoint, artifact_files, commit)
             checkpoints[unit] = replace(checkpoint, artifacts=artifacts)
         return RunRef(commit, record, desired, checkpoints)
@@ -145,16 +150,21 @@ class CoordinationReader:
         self, signals: Mapping[str, str], lease: Lease | None, alive: Iterable[str]
     ) -> dict[str, dict[str, Hold]]:
         """Return the unrecorded holds of runs that are not `alive`. `signals` has the signals ref tips by run."""
-        received = lease.received if lease and lease.state is LeaseState.LANDED else {}
-        wanted = {run: at for run, at in signals.items() if run not in set(alive) and received.get(run) != at}
-        return {run: holds for run, at in wanted.items() if (holds := self.holds(run, at))}
+        recorded_tips = lease.received if lease and lease.state is LeaseState.LANDED else {}
+        holds_by_run = {}
+        for run, tip in signals.items():
+            if run in set(alive) or recorded_tips.get(run) == tip:
+                continue
+            if holds := self.holds(run, tip):
+                holds_by_run[run] = holds
+        return holds_by_run
 
     def holds(self, run: str, commit: str) -> dict[str, Hold]:
         """Read the holds on a run's signals ref, by unit."""
-        with self._ref_errors(self._refs.signals(run), commit):
-            return self._holds(commit)
+        with self._explaining_corruption(self._refs.signals(run), commit):
+            return self._read_holds(commit)
 
-    def _holds(self, commit: str) -> dict[str, Hold]:
+    def _read_holds(self, commit: str) -> dict[str, Hold]:
         files = _files_by_name(self._files(commit), "holds/")
         holds = {}
         for unit, file in files.items():
@@ -164,11 +174,12 @@ class CoordinationReader:
             holds[unit] = signal.hold
         return holds
 
-    def _ref_errors(self, ref: str, commit: str) -> AbstractContextManager[None]:
-        return explain_corrupt_ref(self._refs, ref, commit, self._delete)
+    def _explaining_corruption(self, ref: str, commit: str) -> AbstractContextManager[None]:
+        return explain_corrupt_ref(self._refs, ref, commit, self._delete_command)
 
     def _files(self, commit: str) -> dict[str, StoredFile]:
-        if self._objects.resolve(commit) is None and self._objects.resolve(commit, "") is not None:
+        is_commit = self._objects.resolve(commit) is not None
+        if not is_commit and self._objects.resolve(commit, peel="") is not None:
             raise corrupt(Origin(commit, RUN_FILE), "the ref does not point to a commit")
         tree = self._objects.tree(commit)
         return {path: StoredFile(Origin(commit, path), entry.oid) for path, entry in tree.items()}
@@ -192,7 +203,7 @@ class RunLayout:
         for unit, document in batch.starting.items():
             files |= self._place(unit, batch_files(Batch(starting={unit: document})))
         for unit, checkpoint in batch.checkpoints.items():
-            files |= self._place(unit, batch_files(Batch({unit: checkpoint})))
+            files |= self._place(unit, batch_files(Batch(checkpoints={unit: checkpoint})))
         return files
 
     def _place(self, unit: str, files: FileChanges) -> FileChanges:
@@ -200,13 +211,14 @@ class RunLayout:
         if position < ROOT_UNITS:
             return files
         directory = f"parts/{position // PART_UNITS}"
-        return {_MARKER: _MARKER_CONTENT} | {f"{directory}/{path}": content for path, content in files.items()}
+        in_directory = {f"{directory}/{path}": content for path, content in files.items()}
+        return {_PARTS_MARKER: _PARTS_MARKER_CONTENT, **in_directory}
 
 
 def delete_command(remote: RefStore) -> DeleteCommand:
     """Return a formatter for commands that delete refs from `remote`."""
 
-    return lambda ref, commit: move_command(remote, ref, None, commit)
+    return lambda ref, commit: move_command(remote, ref, new=None, old=commit)
 
 
 def move_command(remote: RefStore, ref: str, new: str | None, old: str | None) -> str:
@@ -216,15 +228,16 @@ def move_command(remote: RefStore, ref: str, new: str | None, old: str | None) -
     """
     if isinstance(remote, EmbeddedRemote):
         git = ["git", f"--git-dir={remote.repository.git_dir}", "update-ref"]
-        moved = ["-d", ref, f"{old}"] if new is None else [ref, new, old or remote.repository.null_oid]
-        return shlex.join([*git, *moved])
-    lease = f"--force-with-lease={ref}:{old or ''}"
-    return shlex.join(["git", "push", "--no-verify", lease, remote.description, f"{new or ''}:{ref}"])
+        arguments = ["-d", ref, f"{old}"] if new is None else [ref, new, old or remote.repository.null_oid]
+        return shlex.join([*git, *arguments])
+    expect_old = f"--force-with-lease={ref}:{old or ''}"
+    url = remote.description
+    return shlex.join(["git", "push", "--no-verify", expect_old, url, f"{new or ''}:{ref}"])
 
 
 def merge_parts(files: Mapping[str, _T]) -> dict[str, _T]:
     """Return a run ref's files as if they were all at its root."""
-    return {_PART.sub("", path): file for path, file in files.items() if path != _MARKER}
+    return {_PART_PREFIX.sub("", path): file for path, file in files.items() if path != _PARTS_MARKER}
 
 
 @contextmanager
@@ -258,7 +271,7 @@ def _files_by_name(files: Mapping[str, StoredFile], directory: str) -> dict[str,
     return found
 
 
-def _artifacts(files: Mapping[str, StoredFile]) -> dict[str, dict[str, StoredFile]]:
+def _artifact_files(files: Mapping[str, StoredFile]) -> dict[str, dict[str, StoredFile]]:
     """Return the artifact files on a run ref, by unit file stem and artifact name."""
     found: dict[str, dict[str, StoredFile]] = {}
     for path, file in files.items():

@@ -19,6 +19,30 @@ from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.agreement import Disagreement
 from nyl.state.storage.coordination import RefTips, move_command
 
+_IF_PROTECTED = f"; if only deployment jobs may write the state, see {OUTAGE}#protected-state-branches instead"
+_OTHER_LOCATION = (
+    "choose another state location in the Environment's `spec.state` (repositoryRef, desiredRef, observedRef or "
+    "coordinationRefPrefix)"
+)
+_OTHER_REPOSITORY = "set the Environment's `spec.state.repositoryRef` to another repository"
+_NO_WRITE_ACCESS = (
+    "The repository is readable, but pushes fail. The credentials are probably read-only, or the push URL is wrong."
+)
+_NO_WRITE_ACCESS_FIX = (
+    "give this runner write access (`contents: write` in GitHub Actions, or a deploy key with write access), and "
+    "check the push URL in `git remote -v` or the GitRepository's `spec.publishURL`"
+)
+_COORDINATION_RULE = "The Git host may accept only branches and tags, or a rule may protect these refs."
+_COORDINATION_FIX = (
+    "allow this runner to create, update and delete {pattern} (`contents: write` in GitHub Actions), or set the "
+    "Environment's `spec.state.coordinationRefPrefix` to refs/heads/nyl-run if the host accepts only branches"
+)
+_BRANCH_RULE = "Most likely a branch protection rule or ruleset covers it, or the token has no write permission."
+_BRANCH_FIX = (
+    "allow this runner to push to {ref} (a rule bypass, and `contents: write` in GitHub Actions), or set the "
+    "Environment's `spec.state.desiredRef` and `spec.state.observedRef` to unprotected branches"
+)
+
 
 def history_unavailable(refs: StateRefs, remote: str) -> NylError:
     """Return NYL-SOURCE-MISSING for state history that a shallow clone cannot fetch."""
@@ -176,11 +200,11 @@ def push_refused(refs: StateRefs, result: PushResult, remote: str) -> NylError:
     ref, reason = _rejected_ref(refs, result)
     lines = (line.strip() for line in (reason, *result.text.splitlines()))
     response = "; ".join(dict.fromkeys(line for line in lines if line)).rstrip(".")
+    details = f": {response}" if response else ""
     why, fix = _diagnose(refs, ref, result)
     return NylError(
         Code.PUSH_REFUSED,
-        f"{remote} rejected the push to {ref} for {refs.environment}{f': {response}' if response else ''}. No refs "
-        f"were updated. {why}",
+        f"{remote} rejected the push to {ref} for {refs.environment}{details}. No refs were updated. {why}",
         fix,
         environment=refs.environment,
     )
@@ -192,44 +216,22 @@ def _diagnose(refs: StateRefs, ref: str, result: PushResult) -> tuple[str, str]:
     if cause is not None and cause.is_local:
         return cause.why, cause.fix
     if cause is not None:
-        return cause.why, f"{cause.fix}, or {_OTHER_REPOSITORY if cause.of_repository else _OTHER_LOCATION}"
+        affects_every_ref = cause.of_repository
+        alternative = _OTHER_REPOSITORY if affects_every_ref else _OTHER_LOCATION
+        return cause.why, f"{cause.fix}, or {alternative}"
     if not result.answered:
-        return _UNREACHED, _UNREACHED_FIX + _IF_PROTECTED
+        return _NO_WRITE_ACCESS, _NO_WRITE_ACCESS_FIX + _IF_PROTECTED
     if refs.is_coordination(ref):
         return _COORDINATION_RULE, _COORDINATION_FIX.format(pattern=refs.patterns_shown) + _IF_PROTECTED
     return _BRANCH_RULE, _BRANCH_FIX.format(ref=ref) + _IF_PROTECTED
 
 
-_IF_PROTECTED = f"; if only deployment jobs may write the state, see {OUTAGE}#protected-state-branches instead"
-_OTHER_LOCATION = (
-    "choose another state location in the Environment's `spec.state` (repositoryRef, desiredRef, observedRef or "
-    "coordinationRefPrefix)"
-)
-_OTHER_REPOSITORY = "set the Environment's `spec.state.repositoryRef` to another repository"
-_UNREACHED = (
-    "The repository is readable, but pushes fail. The credentials are probably read-only, or the push URL is wrong."
-)
-_UNREACHED_FIX = (
-    "give this runner write access (`contents: write` in GitHub Actions, or a deploy key with write access), and "
-    "check the push URL in `git remote -v` or the GitRepository's `spec.publishURL`"
-)
-_COORDINATION_RULE = "The Git host may accept only branches and tags, or a rule may protect these refs."
-_COORDINATION_FIX = (
-    "allow this runner to create, update and delete {pattern} (`contents: write` in GitHub Actions), or set the "
-    "Environment's `spec.state.coordinationRefPrefix` to refs/heads/nyl-run if the host accepts only branches"
-)
-_BRANCH_RULE = "Most likely a branch protection rule or ruleset covers it, or the token has no write permission."
-_BRANCH_FIX = (
-    "allow this runner to push to {ref} (a rule bypass, and `contents: write` in GitHub Actions), or set the "
-    "Environment's `spec.state.desiredRef` and `spec.state.observedRef` to unprotected branches"
-)
-
-
 def _rejected_ref(refs: StateRefs, result: PushResult) -> tuple[str, str]:
     """Return the rejected ref and the remote's reason. That text affects only the message, never behaviour."""
-    refused = [ref for ref, status in result.statuses.items() if status in (RefStatus.REFUSED, RefStatus.OUTPACED)]
-    own = [ref for ref in refused if "atomic" not in result.reasons.get(ref, "")]
-    ref = next(iter(own or refused), refs.lease)
+    rejected = [ref for ref, status in result.statuses.items() if status in (RefStatus.REFUSED, RefStatus.OUTPACED)]
+    with_own_reason = [ref for ref in rejected if "atomic" not in result.reasons.get(ref, "")]
+    candidates = with_own_reason or rejected
+    ref = candidates[0] if candidates else refs.lease
     return ref, result.reasons.get(ref, "")
 
 
@@ -276,11 +278,11 @@ def diverged(
     refs: StateRefs, remote: RefStore, ref: str, seen: str, now: str | None, restore: str | None = None
 ) -> NylError:
     """Return the error for a state ref that lost commits. `restore` has the commands if other refs lost some too."""
-    found = f"is now at {now}, which does not contain that commit" if now else "has been deleted"
+    fate = f"is now at {now}, which does not contain that commit" if now else "has been deleted"
     restore = restore or restore_commands(remote, {ref: seen}, {ref: now} if now else {})
     return NylError(
         Code.STATE_DIVERGED,
-        f"The state history of {refs.environment} was rewritten. This clone last saw {ref} at {seen}, but it {found}.",
+        f"The state history of {refs.environment} was rewritten. This clone last saw {ref} at {seen}, but it {fate}.",
         f"restore the lost commits with {restore}; if the rewrite was intentional, accept it with "
         f"`{_accept_command(refs, remote)}`",
         environment=refs.environment,
@@ -289,11 +291,11 @@ def diverged(
 
 def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str]) -> NylError:
     """Return the error for a rewrite that lost no run. The old history may contain a secret, so it is not offered."""
-    tips = " and ".join(f"{ref} at {commit}" for ref, commit in seen.items())
+    last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in seen.items())
     return NylError(
         Code.STATE_DIVERGED,
         f"The state history of {refs.environment} was replaced with a squashed or rewritten copy, for example to "
-        f"remove a secret. This clone last saw {tips}.",
+        f"remove a secret. This clone last saw {last_seen}.",
         f"confirm that this was intentional, then use a new clone or accept it with `{_accept_command(refs, remote)}`; "
         f"see {MOVE_OR_REWRITE}",
         environment=refs.environment,
@@ -302,13 +304,13 @@ def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str])
 
 def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], now: Mapping[str, str]) -> NylError:
     """Return the error for state refs that lost some runs and recorded others, which restoring them would erase."""
-    current = [now[ref] for ref in refs.state if ref in now]
-    lost = " ".join([*seen.values(), "--not", *current])
+    current_tips = [now[ref] for ref in refs.state if ref in now]
+    lost_range = " ".join([*seen.values(), "--not", *current_tips])
     return NylError(
         Code.STATE_DIVERGED,
         f"The state history of {refs.environment} was rewritten. It lacks runs that this clone has seen, but restoring "
         "them would erase runs that it has recorded since.",
-        f"list the lost runs with `{_git(remote)} log {lost}`, accept the new history with "
+        f"list the lost runs with `{_git(remote)} log {lost_range}`, accept the new history with "
         f"`{_accept_command(refs, remote)}`, and hold any unit of those runs that must not run again",
         environment=refs.environment,
     )
@@ -318,9 +320,9 @@ def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], 
     """Return the error for a state whose refs were deleted. `known` has this clone's last commits of them."""
     environment = refs.environment
     absent = [ref for ref in refs.state if ref not in now]
-    seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
+    last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
     present = [ref for ref in refs.state if ref in now]
-    evidence = f"this clone last saw {seen}" if known else f"{present[0]} still exists"
+    evidence = f"this clone last saw {last_seen}" if known else f"{present[0]} still exists"
     restore = f"restore it with {restore_commands(remote, known, now)}" if known else _restore_elsewhere(refs)
     remove = "".join(f"delete {ref} and " for ref in present)
     return NylError(
@@ -356,9 +358,10 @@ def branches_disagree(
     refs: StateRefs, remote: RefStore, found: Disagreement, now: Mapping[str, str], known: str | None
 ) -> NylError:
     """Return the error for a state ref that is behind the other. `known` is a local commit that restores it."""
-    fix = (
-        f"restore it with {restore_commands(remote, {found.behind: known}, now)}" if known else _restore_elsewhere(refs)
-    )
+    if known:
+        fix = f"restore it with {restore_commands(remote, {found.behind: known}, now)}"
+    else:
+        fix = _restore_elsewhere(refs)
     if found.matching and not known:
         fix = Sentence(
             fix,
@@ -377,8 +380,12 @@ def branches_disagree(
 
 def restore_commands(remote: RefStore, commits: Mapping[str, str], now: Mapping[str, str]) -> str:
     """Return the quoted commands that move refs from their positions in `now` to `commits`."""
-    commands = [move_command(remote, ref, commit, now.get(ref)) for ref, commit in commits.items()]
-    return " and ".join(f"`{command.replace('git push', f'{_git(remote)} push', 1)}`" for command in commands)
+    quoted = []
+    for ref, commit in commits.items():
+        line = move_command(remote, ref, new=commit, old=now.get(ref))
+        line = line.replace("git push", f"{_git(remote)} push", 1)
+        quoted.append(f"`{line}`")
+    return " and ".join(quoted)
 
 
 def _restore_elsewhere(refs: StateRefs) -> str:
@@ -399,7 +406,8 @@ def _accept_command(refs: StateRefs, remote: RefStore) -> str:
 def _git(remote: RefStore) -> str:
     """Return the Git command for the repository that has the state's commits, which may be a private mirror."""
     repository = remote.repository
-    return "git" if repository.root else shlex.join(["git", f"--git-dir={repository.git_dir}"])
+    has_working_tree = bool(repository.root)
+    return "git" if has_working_tree else shlex.join(["git", f"--git-dir={repository.git_dir}"])
 
 
 def foreign_run(refs: StateRefs, found: RunRef) -> NylError:
@@ -508,12 +516,12 @@ def remote_moved(refs: StateRefs, ref: str, tip: str, remote: str) -> NylError:
 
 def drops_other_work(refs: StateRefs, shared: tuple[str, ...], others: tuple[str, ...]) -> NylError:
     """Return the error for a reset that would drop other environments' commits."""
-    names = (refs.environment, *others)
+    environment_options = " ".join(f"-e {name}" for name in (refs.environment, *others))
     return NylError(
         Code.STATE_IN_USE,
         f"Resetting {refs.environment} would also drop the local work of {' and '.join(others)} on "
         f"{' and '.join(shared)}. Nothing was dropped.",
         f"publish it with `nyl state publish -e {refs.environment}`, or drop it all with `nyl state reset "
-        f"{' '.join(f'-e {name}' for name in names)} --reason <text>`",
+        f"{environment_options} --reason <text>`",
         environment=refs.environment,
     )

@@ -45,7 +45,9 @@ def to_plain(document: Any) -> Plain:
     plain = {}
     for key, field in fields.items():
         value = getattr(document, field.name)
-        if value is not None and (field.always or (value and value != field.default)):
+        if value is None:
+            continue
+        if field.is_always_written or (value and value != field.default):
             plain[key] = field.write(value) if field.write else value
     plain.update(getattr(document, "extra", ()))
     return rules.write(document, plain) if rules.write else plain
@@ -55,15 +57,15 @@ def from_plain(kind: type[_T], plain: Any) -> _T:
     """Build a document from its stored fields. Raises Malformed."""
     if not isinstance(plain, dict):
         raise Malformed("", "must be a mapping")
-    fields, initial, rules = _layout(kind)  # type: ignore[arg-type]  # classes are hashable
+    fields, when_absent, rules = _layout(kind)  # type: ignore[arg-type]  # classes are hashable
     extra: Plain = {}
-    values = {**initial, "extra": extra}
+    values = {**when_absent, "extra": extra}
     for key, value in plain.items():
         field = fields.get(key)
         if field is None:
             extra[key] = value
         elif value is not None or field.type is bool:
-            values[key] = _at(key, field.read, value) if field.read else value
+            values[key] = _convert_child(key, field.read, value) if field.read else value
     if rules.read:
         rules.read(values)
     try:
@@ -72,7 +74,7 @@ def from_plain(kind: type[_T], plain: Any) -> _T:
         # msgspec reports the location only as text, so check each field to find it.
         for key, field in fields.items():
             if key in values:
-                _check(key, field.type, values[key])
+                _as_type(key, field.type, values[key])
         raise
 
 
@@ -94,7 +96,7 @@ class _Field(Struct, frozen=True):
     name: str
     type: Any
     default: Any
-    always: bool
+    is_always_written: bool
     read: _Converter | None
     write: _Converter | None
 
@@ -105,17 +107,20 @@ def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
     rules = _RULES.get(kind, _Rules())
     declared = {info.encode_name: info for info in structs.fields(kind) if info.name != "extra"}
     fields = {}
-    initial = {}
+    when_absent = {}
     for key in rules.keys.split() or declared:
         info = declared[key]
-        default = rules.defaults.get(key, info.default if info.default_factory is NODEFAULT else info.default_factory())
-        always = default is NODEFAULT or key in rules.always
-        fields[key] = _Field(info.name, info.type, default, always, *_converters(info.type))
-        if default is NODEFAULT:
-            initial[key] = _EMPTY.get(get_origin(info.type))
+        declared_default = info.default if info.default_factory is NODEFAULT else info.default_factory()
+        default = rules.defaults.get(key, declared_default)
+        is_required = default is NODEFAULT
+        is_always_written = is_required or key in rules.always
+        read, write = _converters(info.type)
+        fields[key] = _Field(info.name, info.type, default, is_always_written, read, write)
+        if is_required:
+            when_absent[key] = _EMPTY.get(get_origin(info.type))
         elif key in rules.defaults:
-            initial[key] = default
-    return fields, initial, rules
+            when_absent[key] = default
+    return fields, when_absent, rules
 
 
 def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
@@ -125,21 +130,29 @@ def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
     if origin in _UNIONS:
         return _converters(arguments[0])
     if origin is tuple:
-        read, write = _converters(arguments[0])
-        return read and partial(_map_items, read), partial(_map_items, write) if write else list
+        read_item, write_item = _converters(arguments[0])
+        return (
+            partial(_map_items, read_item) if read_item else None,
+            partial(_map_items, write_item) if write_item else list,
+        )
     if origin is Mapping:
-        read, write = _converters(arguments[1])
-        return read and partial(_map_values, read), partial(_map_values, write) if write else dict
+        read_value, write_value = _converters(arguments[1])
+        return (
+            partial(_map_values, read_value) if read_value else None,
+            partial(_map_values, write_value) if write_value else dict,
+        )
     if hint == model.Digest:
         return _read_digest, None
     if hint is Instant:
         return _read_instant, Instant.iso
     if issubclass(hint, Struct):
         return partial(from_plain, hint), to_plain
-    return None, attrgetter("value") if issubclass(hint, Enum) else None
+    if issubclass(hint, Enum):
+        return None, attrgetter("value")
+    return None, None
 
 
-def _at(key: str | int, converter: _Converter, value: Any) -> Any:
+def _convert_child(key: str | int, converter: _Converter, value: Any) -> Any:
     try:
         return converter(value)
     except Malformed as problem:
@@ -149,13 +162,13 @@ def _at(key: str | int, converter: _Converter, value: Any) -> Any:
 def _map_items(converter: _Converter, items: Any) -> list[Any]:
     if not isinstance(items, list | tuple):
         raise Malformed("", "must be a list")
-    return [_at(index, converter, item) for index, item in enumerate(items)]
+    return [_convert_child(index, converter, item) for index, item in enumerate(items)]
 
 
 def _map_values(converter: _Converter, mapping: Any) -> Plain:
     if not isinstance(mapping, Mapping):
         raise Malformed("", "must be a mapping")
-    return {key: _at(key, converter, value) for key, value in mapping.items()}
+    return {key: _convert_child(key, converter, value) for key, value in mapping.items()}
 
 
 def _read_digest(value: Any) -> Any:
@@ -171,7 +184,7 @@ def _read_instant(value: Any) -> Instant:
         raise Malformed("", f"must be a UTC timestamp, not {value!r}") from None
 
 
-def _check(key: str, hint: Any, value: Any) -> Any:
+def _as_type(key: str, hint: Any, value: Any) -> Any:
     try:
         return convert(value, hint)
     except ValidationError:
@@ -214,7 +227,7 @@ class _Project(model.Document, frozen=True):
 
 
 def _read_desired(values: Plain) -> None:
-    block = _at("lifecycle", partial(from_plain, _Lifecycle), values["lifecycle"])
+    block = _convert_child("lifecycle", partial(from_plain, _Lifecycle), values["lifecycle"])
     values.update(lifecycle=block.state, deletion=block.deletion, hold=block.hold)
     if block.extra:
         values["extra"]["lifecycle"] = block.extra
@@ -226,7 +239,8 @@ def _write_desired(unit: model.DesiredUnit, plain: Plain) -> Plain:
 
 
 def _read_receipt(values: Plain) -> None:
-    versions = values["versions"] = _check("versions", Mapping[str, str], values["versions"])
+    versions = _as_type("versions", Mapping[str, str], values["versions"])
+    values["versions"] = versions
     if "nyl" not in versions:
         raise Malformed("/versions/nyl", "must be a string")
     values["nylVersion"] = versions.pop("nyl")
@@ -245,12 +259,31 @@ def _write_condition(condition: model.Condition, plain: Plain) -> Plain:
 
 def _read_state(values: Plain) -> None:
     if "project" in values:
-        values["project"] = to_plain(_at("project", partial(from_plain, _Project), values["project"]))
+        project = _convert_child("project", partial(from_plain, _Project), values["project"])
+        values["project"] = to_plain(project)
+
+
+def _write_promoted_value(_promoted: PromotedValue, plain: Plain) -> Plain:
+    return {"value": None} | plain
+
+
+def _write_evidence(_evidence: PromotionEvidence, plain: Plain) -> Plain:
+    return plain | {"override": plain.get("override")}
 
 
 def _read_lease(values: Plain) -> None:
-    if (_check("state", LeaseState, values["state"]) is LeaseState.BROKEN) != ("broken" in values):
+    is_broken = _as_type("state", LeaseState, values["state"]) is LeaseState.BROKEN
+    has_break = "broken" in values
+    if is_broken != has_break:
         raise Malformed("/broken", "must be set if and only if `state` is broken")
+
+
+def _read_checkpoint(values: Plain) -> None:
+    values["observed"] = from_plain(model.ObservedUnit, values["extra"])
+
+
+def _write_checkpoint(checkpoint: Checkpoint, plain: Plain) -> Plain:
+    return to_plain(checkpoint.observed) | plain
 
 
 _RULES: dict[type, _Rules] = {
@@ -258,18 +291,18 @@ _RULES: dict[type, _Rules] = {
     model.UnitIdentity: _Rules(defaults={"uid": None}, always=("uid",)),
     model.Deletion: _Rules(defaults={"teardown": NODEFAULT}),
     model.Attempts: _Rules(always=("started",)),
-    model.Provenance: _Rules("environment unit uid executionKey observedCommit run"),
-    model.SourceRecord: _Rules("repository commit path"),
+    model.Provenance: _Rules(keys="environment unit uid executionKey observedCommit run"),
+    model.SourceRecord: _Rules(keys="repository commit path"),
     model.DesiredUnit: _Rules(
-        "unit lifecycle sourceCommit sourceRevision spec resolvedSpec provenance executionKey inputs readiness claims "
-        "formerNames previousCommit twin sparedSince attempts secretRanges",
+        keys="unit lifecycle sourceCommit sourceRevision spec resolvedSpec provenance executionKey inputs readiness "
+        "claims formerNames previousCommit twin sparedSince attempts secretRanges",
         defaults={"executionKey": ""},
         always=("claims",),
         read=_read_desired,
         write=_write_desired,
     ),
     model.Receipt: _Rules(
-        "executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
+        keys="executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
         "approval abandonedTeardown dependencyRuns secretRanges artifactSecretRanges secretVariables "
         "secretVersions reportedRotations outputsRun outputsChangedAt replacedAt removedOutput sensitiveReads",
         defaults={"versions": NODEFAULT},
@@ -279,18 +312,18 @@ _RULES: dict[type, _Rules] = {
     ),
     model.Condition: _Rules(defaults={"executionKey": ""}, always=("retryable",), write=_write_condition),
     model.StateRecord: _Rules(read=_read_state),
-    PromotedValue: _Rules(write=lambda _, plain: {"value": None} | plain),
-    PromotionEvidence: _Rules(write=lambda _, plain: plain | {"override": plain.get("override")}),
+    PromotedValue: _Rules(write=_write_promoted_value),
+    PromotionEvidence: _Rules(write=_write_evidence),
     Lease: _Rules(read=_read_lease),
     RunRecord: _Rules(
-        "environment run operation runner state sourceCommit startedAt deadline executing readObserved after "
+        keys="environment run operation runner state sourceCommit startedAt deadline executing readObserved after "
         "approvals location breaks local chosenBy"
     ),
     # A checkpoint is stored as an ObservedUnit with additional fields. Its artifacts are separate files.
     Checkpoint: _Rules(
-        "effects work removed incomplete confirmed attestations",
+        keys="effects work removed incomplete confirmed attestations",
         always=("effects",),
-        read=lambda values: values.update(observed=from_plain(model.ObservedUnit, values["extra"])),
-        write=lambda checkpoint, plain: to_plain(checkpoint.observed) | plain,
+        read=_read_checkpoint,
+        write=_write_checkpoint,
     ),
 }

@@ -18,9 +18,9 @@ from nyl.state.storage.access import StateAccess
 from nyl.state.storage.coordination import RefTips
 from nyl.state.storage.errors import history_unavailable
 
-_FIELDS = "%H%x00%at%x00%an <%ae>%x00%B"
+_LOG_FORMAT = "%H%x00%at%x00%an <%ae>%x00%B"
 _FIRST_DEPTH = 20
-_DEPTH_FACTOR = 10
+_GROWTH_FACTOR = 10
 
 
 class TransitionCommit(Struct, frozen=True):
@@ -30,6 +30,13 @@ class TransitionCommit(Struct, frozen=True):
     at: Instant
     author: str
     record: TransitionRecord
+
+
+class _LogEntry(Struct, frozen=True):
+    commit: str
+    seconds: str
+    author: str
+    message: str
 
 
 def walk(
@@ -42,43 +49,58 @@ def walk(
     Without `summaries`, only headlines and trailers are parsed. With `files`, a partial clone fetches the files of
     several commits together.
     """
+    is_tip = True
+    for page in _pages(access, tip, expected):
+        needs_files = files
+        for entry in page:
+            # Many callers read only the first commit, whose files were fetched with the ref.
+            if needs_files and not is_tip:
+                fetch_trees(access.repository, [each.commit for each in page])
+                needs_files = False
+            record = parse_transition(entry.message, with_summary=summaries)
+            yield TransitionCommit(entry.commit, Instant(int(entry.seconds) * 1_000_000_000), entry.author, record)
+            is_tip = False
+
+
+def _pages(access: StateAccess, tip: str, expected: int) -> Iterator[list[_LogEntry]]:
     repository = access.repository
-    count = 0
-    depth = 0
+    oldest = tip
+    commits_read = 0
+    fetched_depth = 0
     while True:
         was_shallow = repository.is_shallow
         old_boundary = boundary(repository)
-        limit = min(max(expected, count * _DEPTH_FACTOR), FULL_DEPTH)
-        page = _log(repository, tip, min(count, 1), limit)
-        needs_files = files
-        for commit, seconds, author, message in page:
-            # Many callers read only the first commit, whose files were fetched with the ref.
-            if needs_files and count:
-                fetch_trees(repository, [fields[0] for fields in page])
-                needs_files = False
-            record = parse_transition(message, with_summary=summaries)
-            yield TransitionCommit(commit, Instant(int(seconds) * 1_000_000_000), author, record)
-            tip = commit
-            count = count + 1
-        if len(page) == limit:
+        page_size = min(max(expected, commits_read * _GROWTH_FACTOR), FULL_DEPTH)
+        page = _log(repository, oldest, skip=1 if commits_read else 0, limit=page_size)
+        yield page
+        if page:
+            oldest = page[-1].commit
+            commits_read += len(page)
+        if len(page) == page_size:
             continue
-        if not was_shallow or not stored_parents(repository, [tip])[tip]:
+        if not was_shallow or _is_root(repository, oldest):
             return
-        if tip in old_boundary - boundary(repository):
+        if oldest in (old_boundary - boundary(repository)):
             continue  # another walk has deepened the clone
-        if depth == FULL_DEPTH:
+        if fetched_depth == FULL_DEPTH:
             raise history_unavailable(access.refs, access.remote.description)
-        reached = max(count, depth)
-        depth = min(expected if reached < expected else reached * _DEPTH_FACTOR, FULL_DEPTH)
-        access.remote.fetch_depth(depth, *access.refs.state)
+        known_depth = max(commits_read, fetched_depth)
+        wanted_depth = expected if known_depth < expected else known_depth * _GROWTH_FACTOR
+        fetched_depth = min(wanted_depth, FULL_DEPTH)
+        access.remote.fetch_depth(fetched_depth, *access.refs.state)
 
 
-def _log(repository: Repository, tip: str, skip: int, limit: int) -> list[tuple[str, ...]]:
+def _is_root(repository: Repository, commit: str) -> bool:
+    return not stored_parents(repository, [commit])[commit]
+
+
+def _log(repository: Repository, tip: str, skip: int, limit: int) -> list[_LogEntry]:
     """Return the `_FIELDS` of up to `limit` local commits."""
     # Other parents are archives, such as worktree snapshots.
-    options = ("--first-parent", f"--skip={skip}", f"--max-count={limit}", f"--format={_FIELDS}")
-    parts = repository.checked("log", "-z", *options, tip).decode(errors="replace").split("\0")
-    return list(zip(*[iter(parts)] * 4, strict=False))
+    options = ("--first-parent", f"--skip={skip}", f"--max-count={limit}", f"--format={_LOG_FORMAT}")
+    values = repository.checked("log", "-z", *options, tip).decode(errors="replace").split("\0")
+    rows = zip(values[0::4], values[1::4], values[2::4], values[3::4], strict=False)
+    return [_LogEntry(commit, seconds, author, message) for commit, seconds, author, message in rows]
 
 
 def transitions(
@@ -96,17 +118,17 @@ def history(
 
     `unit` selects the transitions in which that unit was attested or has a result other than `current`.
     """
-    tips = dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit))
     entries: dict[tuple[str, str], TransitionCommit] = {}
-    for tip in reversed(tips):
-        found: dict[tuple[str, str], TransitionCommit] = {}
-        for entry in transitions(access, tip, environment_names(snapshot.record), limit or FULL_DEPTH):
+    for tip in dict.fromkeys((snapshot.observed_commit, snapshot.desired_commit)):
+        keys_on_ref: set[tuple[str, str]] = set()
+        for entry in transitions(access, tip, environment_names(snapshot.record), expected=limit or FULL_DEPTH):
             if unit is None or _concerns(entry.record, unit):
                 # A run writes one transition, and another one for holds that arrive meanwhile.
-                found.setdefault((entry.record.run or entry.commit, entry.record.headline), entry)
-            if len(found) == limit:
+                key = (entry.record.run or entry.commit, entry.record.headline)
+                entries.setdefault(key, entry)
+                keys_on_ref.add(key)
+            if len(keys_on_ref) == limit:
                 break
-        entries |= {key: entry for key, entry in found.items() if key not in entries}
     return sorted(entries.values(), key=lambda entry: entry.at, reverse=True)[:limit]
 
 
@@ -124,21 +146,23 @@ def read_at(access: StateAccess, tips: RefTips, revision: str) -> StateSnapshot:
 
     Raises NYL-SOURCE-MISSING if the revision is not on a state ref.
     """
+    refs = access.refs
     access.fetch_history(*tips.state)
     commit = access.repository.resolve(revision)
-    sides = [ref for ref in access.refs.state if commit and _is_on(access, tips, ref, commit)]
-    if commit is None or not sides:
+    containing_refs = [ref for ref in refs.state if commit and _is_on(access, tips, ref, commit)]
+    if commit is None or not containing_refs:
         raise NylError(
             Code.SOURCE_MISSING,
-            f"{revision} is not a commit on {' or '.join(access.refs.state)}.",
-            Sentence("pass a commit from ", command("history", access.refs.environment)),
-            environment=access.refs.environment,
+            f"{revision} is not a commit on {' or '.join(refs.state)}.",
+            Sentence("pass a commit from ", command("history", refs.environment)),
+            environment=refs.environment,
         )
-    if len(sides) == len(access.refs.state):
-        return _snapshot(access, commit, commit)
-    if sides[0] == access.refs.desired:
-        return _snapshot(access, commit, _matching_commit(access, tips, commit, access.refs.observed, READ_OBSERVED))
-    return _snapshot(access, _matching_commit(access, tips, commit, access.refs.desired, READ_DESIRED), commit)
+    desired = observed = commit
+    if refs.observed not in containing_refs:
+        observed = _matching_commit(access, commit, tips.at(refs.observed), READ_OBSERVED)
+    if refs.desired not in containing_refs:
+        desired = _matching_commit(access, commit, tips.at(refs.desired), READ_DESIRED)
+    return access.snapshot_at(desired, observed, where=f"at or before {desired}")
 
 
 def _is_on(access: StateAccess, tips: RefTips, ref: str, commit: str) -> bool:
@@ -146,14 +170,10 @@ def _is_on(access: StateAccess, tips: RefTips, ref: str, commit: str) -> bool:
     return tip is not None and access.seen.contains(tip, commit)
 
 
-def _matching_commit(access: StateAccess, tips: RefTips, commit: str, ref: str, read: str) -> str:
+def _matching_commit(access: StateAccess, commit: str, other_tip: str | None, read_trailer: str) -> str:
     """Return the matching commit on the other state ref: the same run's, or else the one that the run read."""
-    own = parse_transition(access.message(commit))
-    for entry in transitions(access, tips.at(ref) or ""):
-        if entry.record.run == own.run and own.run is not None:
+    record = parse_transition(access.message(commit))
+    for entry in transitions(access, other_tip or ""):
+        if record.run is not None and entry.record.run == record.run:
             return entry.commit
-    return own.trailers.get(read) or commit
-
-
-def _snapshot(access: StateAccess, desired: str, observed: str) -> StateSnapshot:
-    return access.snapshot_at(desired, observed, f"at or before {desired}")
+    return record.trailers.get(read_trailer) or commit

@@ -38,7 +38,7 @@ class TransitionPush:
         self._access = access
         self.transition = transition
         self._committer = committer
-        self._archive = tuple(dict.fromkeys((*archive, *_inherited_snapshots(transition, snapshot))))
+        self._archive = tuple(dict.fromkeys((*archive, *_new_worktree_commits(transition, snapshot))))
         trailers = with_trailers(transition.trailers, snapshot.desired_commit, snapshot.observed_commit)
         if access.is_local:
             trailers[LOCAL] = "true"
@@ -50,24 +50,33 @@ class TransitionPush:
         for ref, base in self._bases.items():
             self._files[ref].update(record_files(access.paths, transition))
             if transition.ends:
-                self._files[ref].update(dict.fromkeys(filter(access.paths.owns, access.documents.tree(base))))
+                for path in filter(access.paths.owns, access.documents.tree(base)):
+                    self._files[ref][path] = None
         self._written: dict[str, str] = {}
-        self._changed = [ref for ref, files in self._files.items() if files]
-        if refs.observed not in self._changed and (self._archive or (transition.announces and not self._changed)):
-            self._changed.append(refs.observed)  # an empty commit carries the message or the archive
-        if not self._changed:
+        self._refs_to_write = self._select_refs()
+
+    def _select_refs(self) -> list[str]:
+        selected = [ref for ref, files in self._files.items() if files]
+        is_message_only = self.transition.announces and not selected
+        needs_observed_commit = is_message_only or bool(self._archive)
+        if needs_observed_commit and self._access.refs.observed not in selected:
+            selected.append(self._access.refs.observed)  # an empty commit carries the message or the archive
+        if not selected:
             raise ValueError("a transition that changes nothing is not written")
+        return selected
 
     def write(self, *others: CommitSpec) -> list[str]:
         """Write the state commits on their current bases, along with `others`. Return the ids of `others`."""
-        specs = [self._committer.spec(self._message, self._files[ref], self._parents(ref)) for ref in self._changed]
+        specs = [
+            self._committer.spec(self._message, self._files[ref], self._parents(ref)) for ref in self._refs_to_write
+        ]
         commits = self._access.writer.write([*specs, *others])
-        self._written = dict(zip(self._changed, commits, strict=False))
+        self._written = dict(zip(self._refs_to_write, commits, strict=False))
         return commits[len(specs) :]
 
     def updates(self) -> list[RefUpdate]:
         """Return a compare-and-swap update for every state ref, including unchanged ones."""
-        return [RefUpdate(ref, self._written.get(ref, base), base) for ref, base in self._bases.items()]
+        return [RefUpdate(ref, self._new_tip(ref), base) for ref, base in self._bases.items()]
 
     @renamed(sighting="tips")
     def reached(self, tips: RefTips) -> bool:
@@ -80,19 +89,19 @@ class TransitionPush:
 
         Raises StateMoved if this environment's files changed, and NYL-STATE-DIVERGED if a ref lost commits.
         """
-        fetched = {}
+        new_bases = {}
         for ref, base in self._bases.items():
             tip = tips.at(ref)
             if tip == base:
                 continue
-            if tip is None or not self._access.seen.contains(tip, base):
+            if tip is None or not self._access.seen.contains(tip, ancestor=base):
                 raise diverged(self._access.refs, self._access.remote, ref, base, tip)
             touched = tuple(path for path in self._access.changed_paths(base, tip) if self._access.paths.owns(path))
             if touched:
                 raise StateMoved(touched)
-            fetched[ref] = tip
-        self._bases.update(fetched)
-        return bool(fetched)
+            new_bases[ref] = tip
+        self._bases.update(new_bases)
+        return bool(new_bases)
 
     @property
     def tips(self) -> Mapping[str, str]:
@@ -101,9 +110,9 @@ class TransitionPush:
 
     def remember(self) -> None:
         """Cache the written documents for the next read."""
-        tips = [self._written.get(ref, base) for ref, base in self._bases.items()]
+        refs = self._access.refs
         try:
-            self._access.documents.learn(tips[0], tips[-1], self.transition)
+            self._access.documents.learn(self._new_tip(refs.desired), self._new_tip(refs.observed), self.transition)
         except NylError:
             return  # a caching failure does not affect the pushed transition
 
@@ -113,15 +122,20 @@ class TransitionPush:
         refs = self._access.refs
         return Landed(self._written.get(refs.desired), self._written.get(refs.observed))
 
+    def _new_tip(self, ref: str) -> str:
+        return self._written.get(ref, self._bases[ref])
+
     def _parents(self, ref: str) -> tuple[str, ...]:
         archive = self._archive if ref == self._access.refs.observed else ()
         return (self._bases[ref], *archive)
 
     def _contains(self, tip: str | None, commit: str) -> bool:
-        return tip is not None and tip not in self._bases.values() and self._access.seen.contains(tip, commit)
+        if tip is None or tip in self._bases.values():
+            return False
+        return self._access.seen.contains(tip, ancestor=commit)
 
 
-def _inherited_snapshots(transition: Transition, snapshot: StateSnapshot) -> list[str]:
+def _new_worktree_commits(transition: Transition, snapshot: StateSnapshot) -> list[str]:
     """Return newly referenced worktree snapshots. Those of dead runs would be lost with their run refs."""
     written = {document.source_revision for document in transition.desired.values() if document is not None}
     recorded = {document.source_revision for document in snapshot.desired.values()}

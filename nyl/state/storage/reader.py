@@ -15,6 +15,7 @@ from nyl import __version__
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.canonical import digest
 from nyl.core.diagnostics import NylError
+from nyl.core.structs import replace
 from nyl.core.system import collector_paused
 from nyl.git.objects import ObjectReader
 from nyl.git.trees import TreeEntry
@@ -39,10 +40,13 @@ from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit
 
 _T = TypeVar("_T")
 
-_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
-_FIELDS = [kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _MODULES]
-_VERSION = f"{__version__}/{crc32(repr(sorted(_FIELDS)).encode()):08x}"
+_DOCUMENT_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
+_DOCUMENT_FIELDS = [
+    kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _DOCUMENT_MODULES
+]
+_CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode()):08x}"
 
+_ENVIRONMENT_KEY = ""
 OBSERVATION_SEPARATOR = "\0"
 """Separates an observation's type from its unit. It cannot occur in a name."""
 ROLES_OF = {
@@ -149,11 +153,11 @@ class DocumentReader:
     ) -> None:
         self._objects = objects
         self._secrets = _SecretCollector(set() if secrets is None else secrets)
-        self._blobs = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
+        self._plain_data_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
         self._environment = environment
         self._paths = paths
-        self._memory = StateCache(cache, environment)
-        self._known: CachedState | None = None
+        self._state_cache = StateCache(cache, environment)
+        self._last_state: CachedState | None = None
         self._from_run_refs: dict[int, object] = {}
         """Documents read from run refs, by `id`. They need no normalising when a transition writes them."""
 
@@ -163,14 +167,15 @@ class DocumentReader:
         with collector_paused():
             known = self._cached_state()
             if known.trees != trees:
-                known = self._read(trees, self._state_files(desired_commit, observed_commit), known)
+                known = self._read_and_cache(trees, self._state_files(desired_commit, observed_commit), known)
         for section in (known.desired, known.observed, known.promotions):
             for document in section.documents.values():
                 self._secrets.collect(document)
-        records = known.states.documents
+        records_by_side = known.states.documents
+        is_on_both_sides = records_by_side.keys() == ROLES_OF.keys()
         return StateDocuments(
-            record=records[FileRole.DESIRED] if records.keys() == ROLES_OF.keys() else None,
-            environment_record=known.environments.documents.get(""),
+            record=records_by_side[FileRole.DESIRED] if is_on_both_sides else None,
+            environment_record=known.environments.documents.get(_ENVIRONMENT_KEY),
             desired=known.desired.documents,
             observed=known.observed.documents,
             observations=observations_by_unit(known.observations.documents),
@@ -184,22 +189,23 @@ class DocumentReader:
         with collector_paused():
             files = self._state_files(desired_commit, observed_commit)
             before = self._cached_state()
-            environments = {"": transition.environment} if transition.environment else {}
-            known = CachedState(
-                before.trees,
-                before.states,
-                self._with_written(
+            environments = {_ENVIRONMENT_KEY: transition.environment} if transition.environment else {}
+            known = replace(
+                before,
+                environments=self._with_written(
                     codec.ENVIRONMENT_RECORD, environments, files[FileRole.ENVIRONMENT], before.environments
                 ),
-                self._with_written(codec.DESIRED_UNIT, transition.desired, files[FileRole.DESIRED], before.desired),
-                self._with_written(codec.OBSERVED_UNIT, transition.observed, files[FileRole.OBSERVED], before.observed),
-                self._with_written(
+                desired=self._with_written(
+                    codec.DESIRED_UNIT, transition.desired, files[FileRole.DESIRED], before.desired
+                ),
+                observed=self._with_written(
+                    codec.OBSERVED_UNIT, transition.observed, files[FileRole.OBSERVED], before.observed
+                ),
+                observations=self._with_written(
                     codec.OBSERVATION, observations_by_key(transition), files[FileRole.OBSERVATION], before.observations
                 ),
-                before.attestations,
-                before.promotions,
             )
-            self._read(trees, files, known)
+            self._read_and_cache(trees, files, known)
 
     def _with_written(
         self,
@@ -211,36 +217,39 @@ class DocumentReader:
         """Add newly written documents to a section, in the form that reading them would produce."""
         written = {name: document for name, document in changed.items() if document is not None}
         blobs = {name: files[name].blob for name in written}
-        settled = {
-            name: document if id(document) in self._from_run_refs else codec.settled(kind, document, files[name].origin)
-            for name, document in written.items()
-        }
-        return Section({**before.blobs, **blobs}, {**before.documents, **settled})
+        as_read: dict[str, _T] = {}
+        for name, document in written.items():
+            if id(document) in self._from_run_refs:
+                as_read[name] = document
+            else:
+                as_read[name] = codec.settled(kind, document, files[name].origin)
+        return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
     def _cached_state(self) -> CachedState:
-        if self._known is None:
-            self._known = self._memory.recall()
-        return self._known
+        if self._last_state is None:
+            self._last_state = self._state_cache.recall()
+        return self._last_state
 
-    def _read(self, trees: Trees, files: Files, known: CachedState) -> CachedState:
+    def _read_and_cache(self, trees: Trees, files: Files, known: CachedState) -> CachedState:
         """Read and cache a state, parsing only the blobs that are not in `known`."""
-        self._known = CachedState(
+        self._last_state = CachedState(
             trees,
-            self._section(codec.STATE_RECORD, files[FileRole.STATE], known.states),
-            self._section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], known.environments),
-            self._section(codec.DESIRED_UNIT, files[FileRole.DESIRED], known.desired),
-            self._section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], known.observed),
-            self._section(codec.OBSERVATION, files[FileRole.OBSERVATION], known.observations),
-            self._section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], known.attestations),
-            self._section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], known.promotions),
+            self._read_section(codec.STATE_RECORD, files[FileRole.STATE], known.states),
+            self._read_section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], known.environments),
+            self._read_section(codec.DESIRED_UNIT, files[FileRole.DESIRED], known.desired),
+            self._read_section(codec.OBSERVED_UNIT, files[FileRole.OBSERVED], known.observed),
+            self._read_section(codec.OBSERVATION, files[FileRole.OBSERVATION], known.observations),
+            self._read_section(codec.ATTESTATIONS, files[FileRole.ATTESTATIONS], known.attestations),
+            self._read_section(codec.PROMOTION_RECORD, files[FileRole.PROMOTION], known.promotions),
         )
-        self._memory.keep(self._known)
-        return self._known
+        self._state_cache.keep(self._last_state)
+        return self._last_state
 
-    def _section(self, wanted: Codec[_T], files: Mapping[str, StoredFile], known: Section[_T]) -> Section[_T]:
-        fresh = {name: file for name, file in files.items() if known.blobs.get(name) != file.blob}
-        parsed = self._documents(wanted, self._parse({file.blob: file.origin for file in fresh.values()}), fresh)
-        documents = {name: parsed[name] if name in parsed else known.documents[name] for name in files}
+    def _read_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], known: Section[_T]) -> Section[_T]:
+        changed_files = {name: file for name, file in files.items() if known.blobs.get(name) != file.blob}
+        plain = self._parse({file.blob: file.origin for file in changed_files.values()})
+        changed = self._check_and_decode(kind, plain, changed_files)
+        documents = {name: changed[name] if name in changed else known.documents[name] for name in files}
         return Section({name: file.blob for name, file in files.items()}, documents)
 
     def artifact(
@@ -288,46 +297,45 @@ class DocumentReader:
 
     def find(self, commit: str, path: str) -> str | None:
         """Return a path's object id without listing the tree; None if the path does not exist."""
-        return self._objects.resolve(f"{commit}:{path}", "")
+        return self._objects.resolve(f"{commit}:{path}", peel="")
 
     def checkpoint_artifacts(
         self, checkpoint: Checkpoint, files: Mapping[str, StoredFile], commit: str
     ) -> dict[str, Data]:
         """Read and verify a checkpoint's artifacts. `files` has the run ref's files by artifact name."""
         observed = checkpoint.observed
-        expected = observed.receipt.artifacts if observed.receipt else {}
+        digests = observed.receipt.artifacts if observed.receipt else {}
         if observed.condition is not None or checkpoint.work is Work.TEARDOWN:
             # An earlier receipt's artifacts may exist only on the state ref.
-            expected = {name: wanted for name, wanted in expected.items() if name in files}
+            digests = {name: expected for name, expected in digests.items() if name in files}
         return {
             name: self._read_artifact(
                 files[name].origin if name in files else Origin(commit, f"artifact {name}"),
                 files[name].blob if name in files else None,
-                wanted,
+                expected,
             )
-            for name, wanted in expected.items()
+            for name, expected in digests.items()
         }
 
     def one(self, wanted: Codec[_T], file: StoredFile) -> _T:
         """Read one document."""
-        return self._decode(wanted, self._plain([file]), file)
+        return self._decode(wanted, self._parse_cached([file]), file)
 
     def units(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
         """Read unit documents by name, checking each against its file name and the environment."""
-        documents = self._documents(wanted, self._plain(files.values()), files)
+        documents = self._check_and_decode(wanted, self._parse_cached(files.values()), files)
         for decoded in documents.values():
             document = decoded.observed if isinstance(decoded, Checkpoint) else decoded
             self._from_run_refs[id(document)] = document
         return documents
 
-    def _plain(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
+    def _parse_cached(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
         """Return plain data by blob id, parsing only uncached blobs."""
-        wanted = {file.blob: file.origin for file in files}
-        known = self._blobs.get_many(wanted)
-        unknown = {blob: origin for blob, origin in wanted.items() if blob not in known}
-        parsed = self._parse(unknown)
-        self._blobs.put_many(parsed)
-        return {**known, **parsed}
+        origins = {file.blob: file.origin for file in files}
+        cached = self._plain_data_cache.get_many(origins)
+        parsed = self._parse({blob: origin for blob, origin in origins.items() if blob not in cached})
+        self._plain_data_cache.put_many(parsed)
+        return {**cached, **parsed}
 
     def _parse(self, origins: Mapping[str, Origin]) -> dict[str, dict[str, Any]]:
         contents = self._objects.read_many(origins)
@@ -346,17 +354,18 @@ class DocumentReader:
             return {}
         return self._objects.tree(commit, directory)
 
-    def _documents(
-        self, wanted: Codec[_T], plain: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
+    def _check_and_decode(
+        self, kind: Codec[_T], plain: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
     ) -> dict[str, _T]:
         documents = {}
-        for name, file in files.items():
-            self._check_identity(plain[file.blob], name.rpartition(OBSERVATION_SEPARATOR)[2], file.origin)
-            documents[name] = self._decode(wanted, plain, file)
+        for key, file in files.items():
+            _observation_type, _, unit = key.rpartition(OBSERVATION_SEPARATOR)
+            self._check_identity(plain[file.blob], unit, file.origin)
+            documents[key] = self._decode(kind, plain, file)
         return documents
 
-    def _decode(self, wanted: Codec[_T], plain: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
-        document = codec.decode(wanted, plain[file.blob], file.origin)
+    def _decode(self, kind: Codec[_T], plain: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
+        document = codec.decode(kind, plain[file.blob], file.origin)
         self._secrets.collect(document)
         return document
 
@@ -385,12 +394,12 @@ class StateCache:
 
     def __init__(self, cache: Cache, environment: str) -> None:
         # Rows contain JSON: in the table's own format, one integer over 64 bits would make the whole state a miss.
-        self._table = CacheTable[bytes](cache, "states", _VERSION, bytes)
+        self._table = CacheTable[bytes](cache, "states", _CACHE_VERSION, bytes)
         self._environment = environment
 
     def recall(self) -> CachedState:
         """Return the cached state, or an empty state on a miss."""
-        return _decode(self._table.get(self._environment) or b"")
+        return _decode_cached_state(self._table.get(self._environment) or b"")
 
     def keep(self, state: CachedState) -> None:
         """Replace the cached state, provided that it decodes to an equal value."""
@@ -427,7 +436,7 @@ def state_files(paths: StatePaths, desired: tuple[str, Tree], observed: tuple[st
     return files
 
 
-def _decode(data: bytes) -> CachedState:
+def _decode_cached_state(data: bytes) -> CachedState:
     with suppress(DecodeError):
         return json.decode(data, type=CachedState)
     return CachedState()
@@ -444,4 +453,6 @@ def _key(file: StateFile, side: FileRole) -> str:
     """Return a file's key in its role: the unit or path, an observation's type and unit, or state.yaml's side."""
     if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
-    return side if file.role is FileRole.STATE else file.unit or file.name
+    if file.role is FileRole.STATE:
+        return side
+    return file.unit or file.name

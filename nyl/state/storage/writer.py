@@ -10,6 +10,7 @@ from nyl.git.commits import CommitSpec
 from nyl.git.config import Identity
 from nyl.state.model.commit_message import RUN_ID
 from nyl.state.model.coordination import Checkpoint, Lease, RunRecord
+from nyl.state.model.documents import Data, ObservedUnit
 from nyl.state.model.paths import LEASE_FILE, RUN_FILE, StatePaths, run_artifact, run_checkpoint, run_desired
 from nyl.state.model.snapshot import Batch, StateSnapshot, Transition
 from nyl.state.storage import codec
@@ -44,9 +45,8 @@ class Committer(Struct, frozen=True):
     def lease(self, lease: Lease, parents: Sequence[str] = ()) -> CommitSpec:
         """Return the next commit of the lease ref."""
         message = f"nyl: lease of {lease.environment}: {lease.state.value}\n\n{RUN_ID}: {lease.run}\n"
-        return replace(
-            self.spec(message, {LEASE_FILE: codec.encode_short(codec.LEASE, lease)}, parents), is_temporary=True
-        )
+        files = {LEASE_FILE: codec.encode_short(codec.LEASE, lease)}
+        return replace(self.spec(message, files, parents), is_temporary=True)
 
     def run(self, run: RunRecord, changes: Mapping[str, bytes | None], parents: Sequence[str] = ()) -> CommitSpec:
         """Return the next commit of a run ref."""
@@ -56,8 +56,9 @@ class Committer(Struct, frozen=True):
 
     def first_run(self, run: RunRecord, archive: Sequence[str]) -> CommitSpec:
         """Return the first commit of a run ref. Its parents serve only to keep `archive` reachable."""
-        record = {RUN_FILE: codec.encode_short(codec.RUN, run)}
-        return self.spec(f"nyl: run of {run.environment}\n\n{RUN_ID}: {run.run}\n", record, archive, True)
+        message = f"nyl: run of {run.environment}\n\n{RUN_ID}: {run.run}\n"
+        files = {RUN_FILE: codec.encode_short(codec.RUN, run)}
+        return self.spec(message, files, parents=archive, from_nothing=True)
 
 
 def batch_files(batch: Batch) -> FileChanges:
@@ -103,20 +104,28 @@ def observed_files(paths: StatePaths, transition: Transition, snapshot: StateSna
             files[paths.observation(unit, kind.value)] = content
     for unit, document in transition.observed.items():
         if document is None:
-            files |= {paths.observed(unit): None, paths.beside(unit): None}
-            continue
-        files[paths.observed(unit)] = codec.encode(codec.OBSERVED_UNIT, document)
-        before = snapshot.observed.get(unit)
-        stored = before.receipt.artifacts if before and before.receipt else {}
-        named = document.receipt.artifacts if document.receipt else {}
-        given = transition.artifacts.get(unit, {})
-        for name in stored.keys() - named.keys():
-            files[paths.artifact(unit, name)] = None
-        for name, digest in named.items():
-            if name in given:
-                files[paths.artifact(unit, name)] = _artifact_bytes(given[name])
-            elif stored.get(name) != digest:
-                raise ValueError(f"the transition lacks artifact {name} of {unit}")
+            unit_directory = paths.beside(unit)
+            files |= {paths.observed(unit): None, unit_directory: None}
+        else:
+            files[paths.observed(unit)] = codec.encode(codec.OBSERVED_UNIT, document)
+            contents = transition.artifacts.get(unit, {})
+            files |= _artifact_files(paths, unit, snapshot.observed.get(unit), document, contents)
+    return files
+
+
+def _artifact_files(
+    paths: StatePaths, unit: str, old: ObservedUnit | None, new: ObservedUnit, contents: Mapping[str, Data]
+) -> FileChanges:
+    old_digests = old.receipt.artifacts if old and old.receipt else {}
+    new_digests = new.receipt.artifacts if new.receipt else {}
+    files: FileChanges = {}
+    for name in old_digests.keys() - new_digests.keys():
+        files[paths.artifact(unit, name)] = None
+    for name, digest in new_digests.items():
+        if name in contents:
+            files[paths.artifact(unit, name)] = _artifact_bytes(contents[name])
+        elif old_digests.get(name) != digest:
+            raise ValueError(f"the transition lacks artifact {name} of {unit}")
     return files
 
 
