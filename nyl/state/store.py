@@ -1,4 +1,8 @@
-"""The entry point to an environment's state: reading, initialising and leasing it."""
+"""The entry point to an environment's state: reading, initialising and leasing it.
+
+A command such as `nyl status` calls `StateStore.read`. One that changes units calls `take`, which acquires the lease
+and returns the `Session` through which it writes.
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
@@ -46,14 +50,16 @@ class StateParts(Struct, frozen=True):
     cache: Cache
     clock: Clock
     on_wait: WaitNotice
+    """Receives a progress message about a slow operation."""
     is_local: bool = False
     """Whether `remote` is a local copy."""
     owner: "StateOwner | None" = None
     """The project that uses the store; None disables the ownership check."""
     fetcher: StateFetcher = field(default_factory=StateFetcher)
     secrets: set[str] = set()
-    """Collects the GitHub secrets in the documents that are read."""
+    """The store adds the values of the GitHub secrets in the documents that it reads, so that reports can mask them."""
     on_snapshot: Callable[[StateSnapshot], None] = lambda _snapshot: None
+    """Receives the current state after each read and each transition."""
 
 
 class StateStore:
@@ -61,6 +67,9 @@ class StateStore:
 
     Reads never return partial state. They raise NYL-STATE-MISSING, NYL-STATE-DIVERGED, NYL-STATE-CORRUPT,
     NYL-STATE-VERSION or NYL-REMOTE-UNAVAILABLE instead.
+
+    `take` and the two `initialize` methods first call `check_movable`. It raises NYL-PUSH-REFUSED if the state is
+    stored in this repository, and one of its branches is checked out.
     """
 
     def __init__(self, parts: StateParts, environment: str, location: StateLocation) -> None:
@@ -95,10 +104,12 @@ class StateStore:
         return self._access
 
     def read(self, *, cached: bool = False) -> StateSnapshot:
-        """Fetch and return the current state, without a lease. `cached` allows reusing a fetch; see `StateFetcher`.
+        """Fetch and return the current state, without a lease.
 
-        Git does not list refs atomically, so a fetch can see half of a transition. A failed read is retried once if the
-        refs have moved.
+        With `cached`, reuse an earlier fetch if the command has pushed nothing since.
+
+        Git does not list refs atomically, so a fetch can see half of a transition. A failed read is therefore retried
+        once if the refs have moved. A missing state is retried only if just one of its two refs exists.
         """
         commits = self._access.fetcher.cached(self._access.remote, self.refs.patterns) if cached else None
         tips = self._access.look() if commits is None else RefTips(self.refs, commits)
@@ -115,9 +126,10 @@ class StateStore:
             return self._access.snapshot(new_tips)
 
     def read_unleased(self) -> StateSnapshot | None:
-        """Return the state from a recent fetch, unless there is none or it shows the refs of a lease or a run.
+        """Return the state without fetching, so that a command that has nothing to write can skip the lease.
 
-        Raises the errors of `read` and `check_project`.
+        Use any fetch since the command last ran a unit, wrote state or waited for a lease. Return None if there is no
+        such fetch, or if it shows a lease or another run's refs. Raises the errors of `read` and `check_project`.
         """
         commits = self._access.fetcher.recent(self._access.remote, self.refs.patterns)
         if commits is None:
@@ -140,7 +152,10 @@ class StateStore:
         return self._access.documents.artifact(observed_commit, unit, name, digest)
 
     def release_broken(self, request: "RunRequest", wait: timedelta | None = None) -> tuple[str, ...]:
-        """Delete a broken lease that has no state, and return the runs whose refs remain."""
+        """Delete a lease after `break_lease`, when there is no state into which its run could be imported.
+
+        Return the IDs of the runs whose refs remain.
+        """
         from nyl.state.leasing.signals import release_broken
 
         return release_broken(self._access, request, wait)
@@ -148,13 +163,16 @@ class StateStore:
     def check_own(self, snapshot: StateSnapshot, ref: RunRef) -> None:
         """Raise NYL-RUN-FOREIGN if a run is known to belong to another state.
 
-        Environments with the same name can have separate states but share coordination refs.
+        Environments with the same name can have separate states but use the same lease and run refs.
         """
         if is_foreign(ref.record, self.refs.location, snapshot.record):
             raise foreign_run(self.refs, ref)
 
     def check_project(self, snapshot: StateSnapshot) -> None:
-        """Raise NYL-STATE-FOREIGN if the state belongs to another project. Every method that writes checks this."""
+        """Raise NYL-STATE-FOREIGN if the state belongs to another project.
+
+        `take`, `break_lease` and `send_holds` make this check themselves.
+        """
         if self._owner is not None:
             self._owner.check(snapshot)
 
@@ -171,15 +189,17 @@ class StateStore:
         return self._access.documents.changed_since(observed_commit, snapshot.observed_commit)
 
     def results_since(self, snapshot: StateSnapshot, observed_commit: str, runs: Iterable[RunRef]) -> frozenset[str]:
-        """Like `changed_since`, but ignore renames for the incarnations that these runs started.
+        """Return the units that may have a new result since `observed_commit`, to compare with the results of `runs`.
 
-        A rename rewrites the observed documents of a unit and its consumers, although neither has a new result.
+        Renaming `db` to `store` rewrites the observed documents of that unit and its consumers, although none has a new
+        result. Unlike `changed_since`, this omits such a unit if one of `runs` has a start record for its incarnation.
         """
         access = self._access
         changed = self.changed_since(snapshot, observed_commit)
         has_renames = any(changed.intersection(document.former_names) for document in snapshot.desired.values())
         if not has_renames or access.repository.resolve(observed_commit) is None:
             return changed
+        # Only the observed documents are needed, so the same commit also stands in for the desired one.
         earlier = access.documents.state(desired_commit=observed_commit, observed_commit=observed_commit).observed
         earlier_with_new_names = _with_current_names(earlier, snapshot)
         started_uids = {start_record.unit.uid for ref in runs for start_record in ref.desired.values()}
@@ -216,7 +236,7 @@ class StateStore:
 
         return break_lease(self._access, identity, reason, self._check_project_at, run)
 
-    @renamed(sighting="tips")
+    @renamed(sighting="tips")  # the parameter's name in 0.1.0
     def send_holds(self, run: str, holds: Mapping[str, Hold], identity: Identity, tips: RefTips) -> bool:
         """Send holds, by unit, to a live run. Return False if it has ended, so the caller must record them.
 
@@ -230,9 +250,9 @@ class StateStore:
     def take(self, request: "RunRequest", wait: timedelta | None = None) -> "Session":
         """Acquire the lease, waiting up to `wait`, and read the state under it.
 
-        The snapshot's `runs` are the dead runs to import, and its `lease` has the breaks to record. Raises
-        NYL-LEASE-HELD, NYL-LEASE-BROKEN, NYL-RUN-UNIMPORTED, NYL-PUSH-REFUSED and read errors. This run's refs are
-        removed on failure.
+        In the session's snapshot, `runs` are the dead runs to import, and `lease` lists each `nyl lease break` that no
+        transition has recorded yet. Raises NYL-LEASE-HELD, NYL-LEASE-BROKEN, NYL-RUN-UNIMPORTED, NYL-PUSH-REFUSED and
+        read errors. This run's refs are removed on failure.
         """
         from nyl.state.leasing.session import open_session
 
@@ -241,6 +261,7 @@ class StateStore:
 
 
 def _with_current_names(earlier: Mapping[str, ObservedUnit], snapshot: StateSnapshot) -> Mapping[str, ObservedUnit]:
+    """Return earlier observed documents as they would be if only the renames since then were applied to them."""
     name_by_uid = {document.unit.uid: unit for unit, document in snapshot.observed.items() if document.unit.uid}
     renames = {}
     for old_name, document in earlier.items():

@@ -1,7 +1,12 @@
-"""Detect a state branch that lost commits, by comparing it with the other branch.
+"""Detect that an environment's desired or observed branch has lost commits, by comparing the two.
 
-Every transition records the tips that it read and the results that it wrote, so this works in a clone that has never
-seen the state. Only local commits are read unless the branches appear to disagree.
+Suppose that runs 1 and 2 each wrote a transition commit to both branches, and someone then reset `observed`:
+
+    desired     D1 -- D2    "ahead": a trailer of D2 says that run 2 read O1, and its message lists `db` as executed
+    observed    O1          "behind": O2, with the new receipt of `db`, is lost
+
+The commits have all the evidence, so this works in a clone that has never seen the state. Only local commits are read
+unless the branches appear to disagree. `BranchComparison.disagreement` is the entry point.
 """
 
 import re
@@ -27,7 +32,7 @@ from nyl.state.model.paths import StatePaths, StateRefs
 from nyl.state.storage.reader import DocumentReader, StateDocuments
 
 RECENT_COMMITS = 200
-"""How far an ordinary read searches a shared branch for the environment's last transition."""
+"""The `limit` that callers normally pass to `BranchComparison.disagreement`."""
 
 _REMOVALS = ("removed", "released", "forgotten")
 _COMMIT_ID = re.compile(r"\b[0-9a-f]{7,64}\b")
@@ -42,18 +47,17 @@ class _Commit(Struct, frozen=True):
 
     @property
     def key(self) -> tuple[str | None, str]:
-        """Identifies the transition on both branches, even after a rewrite has changed the commit IDs in messages."""
+        """A value that is equal for a transition's two commits, even if a rewrite changed the IDs in a message."""
         return self.trailers.get(RUN_ID), _COMMIT_ID.sub("", self.message)
 
 
 class _Branch(Struct, frozen=True):
     ref: str
     commits: tuple[str, ...]
-    """The commits from the tip back to `last`."""
+    """The commits from the tip back to `last_transition`. Other environments may have written the newer ones."""
     last_transition: _Commit
-    """The environment's last transition."""
     other_tip: str | None
-    """The other branch's tip at the time of `last`."""
+    """The tip of the other branch that `last_transition` read, according to its trailer."""
 
     @property
     def tip(self) -> str:
@@ -67,7 +71,7 @@ class Disagreement(Struct, frozen=True):
     ahead: str
     run: str
     matching: str | None
-    """The commit on `ahead` that belongs to the last transition on `behind`, if it is known."""
+    """The commit to which `ahead` can be reset so that the branches agree again, if it is known."""
 
 
 class BranchComparison(Struct, frozen=True):
@@ -81,13 +85,16 @@ class BranchComparison(Struct, frozen=True):
     def disagreement(
         self, desired: str, observed: str, fetch_history: Callable[[], bool], limit: int | None
     ) -> Disagreement | None:
-        """Return the evidence that one branch lost commits, if there is any.
+        """Compare the branches at the given tips, and return None unless one of them has lost commits.
 
+        Several environments can use the same branches, so this environment's last transition may not be at the tip.
+        `limit` is the number of commits to search for it on each branch, or None for all.
         `fetch_history` completes a shallow clone's state history, and returns whether any of it was missing.
         """
         if desired == observed:
             return None
         found = self._compare(desired, observed, limit, fetch_history)
+        # Confirm a finding with the whole history, unless the clone has it already or `_compare` has fetched it.
         if found and fetch_history():
             found = self._compare(desired, observed, limit, fetch_history)
         if found is None:
@@ -99,7 +106,7 @@ class BranchComparison(Struct, frozen=True):
     def _compare(
         self, desired_tip: str, observed_tip: str, limit: int | None, fetch_history: Callable[[], bool]
     ) -> tuple[_Branch, _Branch] | None:
-        """Return the branch that is behind and the one that is ahead."""
+        """Return the branch that is behind and the one that is ahead, or None if there is no evidence of a loss."""
         desired = self._branch(self.refs.desired, desired_tip, READ_OBSERVED, limit)
         observed = self._branch(self.refs.observed, observed_tip, READ_DESIRED, limit)
         if desired is None or observed is None:
@@ -110,11 +117,13 @@ class BranchComparison(Struct, frozen=True):
             if ahead.other_tip in behind.commits:
                 # The last transition is on one branch only. That is correct if it had nothing to write to the other.
                 return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
+        # Neither branch ends where the other read it. In a shallow clone, `is_ancestor` could miss an older commit.
         if desired.other_tip or observed.other_tip:
             fetch_history()
         return self._compare_ancestry(desired, observed)
 
     def _compare_ancestry(self, desired: _Branch, observed: _Branch) -> tuple[_Branch, _Branch] | None:
+        """Like `_compare`, but a branch is behind if its history lacks the commit that the other branch read."""
         losses = [
             (behind, ahead)
             for behind, ahead in ((observed, desired), (desired, observed))
@@ -124,18 +133,20 @@ class BranchComparison(Struct, frozen=True):
         if len(losses) != 1:
             return None
         behind, ahead = losses[0]
+        # After `git filter-repo`, the commit may merely have a new ID, so only missing results prove a loss.
         if self._has_outdated_ids(behind, ahead):
             return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
         return behind, ahead
 
     def _matching_commit(self, behind: _Branch, ahead: _Branch) -> str | None:
+        """Return the commit that `behind`'s last transition wrote to `ahead`, or else the one that it read there."""
         for commit in self._walk(ahead.last_transition.oid):
             if commit.key == behind.last_transition.key:
                 return commit.oid
         return behind.other_tip
 
     def _has_outdated_ids(self, behind: _Branch, ahead: _Branch) -> bool:
-        """Check whether the last transition that both branches have names different commits on each.
+        """Check whether the newest transition on both branches has different commit IDs in its two messages.
 
         `git filter-repo` rewrites one branch after the other, so the first one keeps the old IDs of the second.
         """
@@ -146,7 +157,7 @@ class BranchComparison(Struct, frozen=True):
         return False
 
     def _branch(self, ref: str, tip: str, read_trailer: str, limit: int | None) -> _Branch | None:
-        """Find the environment's last transition. None if it is out of reach or the branch was edited since."""
+        """Find the environment's last transition. Return None if it is out of reach or a manual commit follows it."""
         commits = []
         for commit in islice(self._walk(tip), limit):
             commits.append(commit.oid)
@@ -174,7 +185,7 @@ class BranchComparison(Struct, frozen=True):
             oid = parent
 
     def _lacks_results(self, desired: _Branch, observed: _Branch, ahead: _Branch) -> bool:
-        """Check whether the other branch's documents contradict the last transition on `later`."""
+        """Check whether the state is incomplete: a desired document, or a result that `ahead` lists, is missing."""
         try:
             state = self.documents.state(desired.tip, observed.tip)
         except NylError:
@@ -190,22 +201,26 @@ class BranchComparison(Struct, frozen=True):
 
 
 def _is_lost_from_observed(state: StateDocuments, unit: str, entry: Mapping[str, Any]) -> bool:
+    """Check whether the observed branch lacks a unit's result. `entry` is from the desired branch's commit message."""
     desired = state.desired.get(unit)
     observed = state.observed.get(unit)
     match entry.get("result"):
         case "executed" | "recovered":
+            # Both results come with a new receipt, so this transition must have written the observed branch too.
             return True
         case "imported":
             return observed is None or observed.receipt is None or observed.receipt.run != entry.get("run")
         case "failed" | "uncertain":
-            # A teardown can fail before it starts, which records no condition.
+            # A teardown can fail before it starts, which records no condition. No uid means no incarnation.
             is_active = desired is not None and desired.unit.uid is not None and desired.deletion is None
             return is_active and (observed is None or observed.condition is None)
     return False
 
 
 def _is_lost_from_desired(state: StateDocuments, unit: str, entry: Mapping[str, Any]) -> bool:
+    """Check whether the desired branch lacks a unit's change. `entry` is from the observed branch's commit message."""
     desired = state.desired.get(unit)
     if entry.get("result") in _REMOVALS:
+        # The removal is lost if the unit still has an incarnation, which its uid identifies.
         return desired is not None and desired.unit.uid is not None
     return entry.get("result") == "executed" and (desired is None or desired.execution_key != entry.get("executionKey"))

@@ -1,10 +1,14 @@
-"""Read the coordination refs: leases, runs, signals and evidence.
+"""Read the temporary refs through which runs coordinate, and decide where a run ref stores its files.
+
+The environment `dev` has these "coordination refs" by default, which `CoordinationReader` reads:
+
+    refs/nyl/dev/lease           the lease's holder and deadline
+    refs/nyl/dev/runs/RUN        a run's record, start records and checkpoints
+    refs/nyl/dev/signals/RUN     the holds that `nyl hold` sent to the run while it had the lease
+    refs/nyl/dev/evidence/RUN    the run ref of an imported run, kept while an uncertain unit may need its checkpoints
 
 A corrupt coordination ref locks its environment and nyl cannot repair it, so errors include the Git command to delete
-it.
-
-A run ref's files are spread over several directories. Every checkpoint rewrites the Git trees that it touches, so one
-directory for all units would make a run quadratic.
+it. `move_command` formats such commands.
 """
 
 import re
@@ -34,12 +38,16 @@ from nyl.state.storage.writer import FileChanges, batch_files
 _T = TypeVar("_T")
 
 ROOT_UNITS = 1000
-"""The number of units whose files are at the root, where every nyl version finds them."""
+"""The first units of a run, up to this number, have their files at the root, where every nyl version finds them."""
 PART_UNITS = 100
+"""The number of later units in each `parts/N` directory."""
 _PART_PREFIX = re.compile(r"\Aparts/\d+/")
 
 _PARTS_MARKER = run_checkpoint(".parts")
-"""Makes versions that do not read `parts/` stop with NYL-STATE-VERSION instead of losing those results."""
+"""A fake checkpoint with an unknown `apiVersion`, which is written as soon as a run uses `parts/`.
+
+A nyl version that does not read `parts/` stops at it with NYL-STATE-VERSION, instead of losing those results.
+"""
 _PARTS_MARKER_CONTENT = b"apiVersion: gitops.nyl/v1+parts\n"
 
 _LOSSES = {
@@ -75,7 +83,7 @@ class RefTips(Struct, frozen=True):
         return self.at(self.refs.lease)
 
     def of_runs(self, kind: RunRefKind) -> dict[str, str]:
-        """Return the commits of one kind of per-run ref, by run."""
+        """Return the tips of all run refs, signals refs or evidence refs, by run ID."""
         by_run = {}
         for ref, commit in self.commits.items():
             if parsed := self.refs.parse_run(ref):
@@ -104,12 +112,12 @@ class CoordinationReader:
             return lease
 
     def run(self, run: str, commit: str) -> RunRef:
-        """Read a run ref."""
+        """Read the run ref of the run with the ID `run`."""
         with self._explaining_corruption(self._refs.run(run), commit):
             return self._read_run(run, commit)
 
     def kept(self, run: str, commit: str) -> RunRef:
-        """Read an evidence ref."""
+        """Read one evidence ref, which has the same files as the run ref that it preserves."""
         with self._explaining_corruption(self._refs.evidence(run), commit):
             return self._read_run(run, commit)
 
@@ -131,7 +139,7 @@ class CoordinationReader:
             checkpoints[unit] = replace(checkpoint, artifacts=artifacts)
         return RunRef(commit, record, desired, checkpoints)
 
-    @renamed(sighting="tips")
+    @renamed(sighting="tips")  # the parameter's name in 0.1.0
     def runs(self, tips: RefTips, known: Mapping[str, RunRef]) -> dict[str, RunRef]:
         """Read all run refs, reusing those in `known` that have not moved."""
         found = {}
@@ -142,14 +150,18 @@ class CoordinationReader:
 
     @renamed(sighting="tips")
     def evidence(self, tips: RefTips) -> Mapping[str, RunRef]:
-        """Return the evidence refs, which are read lazily."""
+        """Return all evidence refs by run ID. Each is read when it is first used."""
         commits = tips.of_runs(RunRefKind.EVIDENCE)
         return Evidence(lambda run: self.kept(run, commits[run]), commits)
 
     def unrecorded_holds(
         self, signals: Mapping[str, str], lease: Lease | None, alive: Iterable[str]
     ) -> dict[str, dict[str, Hold]]:
-        """Return the unrecorded holds of runs that are not `alive`. `signals` has the signals ref tips by run."""
+        """Return the holds that were sent to a run that ended without writing them to the state, by run and unit.
+
+        `signals` has the tip of each run's signals ref. `alive` has the IDs of the runs that are still in progress.
+        """
+        # A transition commit marks the lease as landed, and lists in it the signals refs whose holds it has recorded.
         recorded_tips = lease.received if lease and lease.state is LeaseState.LANDED else {}
         holds_by_run = {}
         for run, tip in signals.items():
@@ -178,6 +190,7 @@ class CoordinationReader:
         return explain_corrupt_ref(self._refs, ref, commit, self._delete_command)
 
     def _files(self, commit: str) -> dict[str, StoredFile]:
+        # `resolve` finds only commits. With an empty `peel`, it finds an object of any type.
         is_commit = self._objects.resolve(commit) is not None
         if not is_commit and self._objects.resolve(commit, peel="") is not None:
             raise corrupt(Origin(commit, RUN_FILE), "the ref does not point to a commit")
@@ -192,13 +205,19 @@ class CoordinationReader:
 
 
 class RunLayout:
-    """Assigns each unit of a run to one directory, so that its later files replace its earlier ones."""
+    """Assigns each unit of a run to one directory, so that its later files replace its earlier ones.
+
+    The checkpoint of `db` is `checkpoints/db.yaml`, or `parts/10/checkpoints/db.yaml` if `db` is the run's 1001st unit.
+    Every checkpoint rewrites the Git trees that it touches, so with a single directory, a run's time would grow with
+    the square of its units. `merge_parts` removes the prefixes again.
+    """
 
     def __init__(self) -> None:
         self._positions: dict[str, int] = {}
 
     def files(self, batch: Batch) -> FileChanges:
-        """Return a batch's files by path on the run ref."""
+        """Return the start records (`batch.starting`) and checkpoints of one push, by path on the run ref."""
+        # Each unit is encoded separately, because the units of one push may belong in different directories.
         files: FileChanges = {}
         for unit, document in batch.starting.items():
             files |= self._place(unit, batch_files(Batch(starting={unit: document})))

@@ -1,4 +1,11 @@
-"""The state store's errors and their fixes."""
+"""The state store's errors. Each function builds one error with its fix, and the caller raises it.
+
+A fix such as `Sentence("run ", command("recover", "dev"))` keeps the command as a value, so that a report can add
+--local to it or name a workflow instead. A command that has neither form may be plain text.
+
+The errors about lost history compare `seen`, a state ref's commit when this clone last saw it, with `now`, its commit
+on the remote. Where several refs are involved, both are mappings by ref, and `now` omits the deleted refs.
+"""
 
 import shlex
 from collections.abc import Mapping
@@ -19,6 +26,7 @@ from nyl.state.model.snapshot import RunRef
 from nyl.state.storage.agreement import Disagreement
 from nyl.state.storage.coordination import RefTips, move_command
 
+# The causes and fixes of a rejected push, from which `_diagnose` chooses.
 _IF_PROTECTED = f"; if only deployment jobs may write the state, see {OUTAGE}#protected-state-branches instead"
 _OTHER_LOCATION = (
     "choose another state location in the Environment's `spec.state` (repositoryRef, desiredRef, observedRef or "
@@ -49,7 +57,7 @@ def history_unavailable(refs: StateRefs, remote: str) -> NylError:
     return NylError(
         Code.SOURCE_MISSING,
         f"This clone is shallow, and the earlier state history of {refs.environment} is not available from {remote}.",
-        # A plain string, because a typed command would get --local.
+        # Not a `Sentence`, because the report of a --local run would then add --local to the command.
         f"fetch it with {command('state check', refs.environment)} without --local, or use a full clone",
         environment=refs.environment,
     )
@@ -135,7 +143,7 @@ class LeaseUnavailable(NylError):
     `holder` is that run, `held` is True if it may be alive, and `tips` is the fetch that found it.
     """
 
-    @renamed(sighting="tips")
+    @renamed(sighting="tips")  # the parameter's name in 0.1.0
     def __init__(
         self, tips: RefTips, claim: LeaseAssessment, holder: Holder, code: Code, message: str, fix: str
     ) -> None:
@@ -147,7 +155,7 @@ class LeaseUnavailable(NylError):
 
 @renamed(sighting="tips")
 def lease_unavailable(tips: RefTips, claim: LeaseAssessment, waited: timedelta | None = None) -> LeaseUnavailable:
-    """Return the error for an unavailable lease."""
+    """Return the error for an unavailable lease. `claim` says which run is in the way, and why."""
     refs = tips.refs
     environment = refs.environment
     holder = claim.holder
@@ -214,6 +222,7 @@ def _diagnose(refs: StateRefs, ref: str, result: PushResult) -> tuple[str, str]:
     """Return the likely cause of a rejection and its fix."""
     cause = explain_push_failure(result)
     if cause is not None and cause.is_local:
+        # The problem is in this clone, so moving the state would not help.
         return cause.why, cause.fix
     if cause is not None:
         affects_every_ref = cause.of_repository
@@ -221,14 +230,19 @@ def _diagnose(refs: StateRefs, ref: str, result: PushResult) -> tuple[str, str]:
         return cause.why, f"{cause.fix}, or {alternative}"
     if not result.answered:
         return _NO_WRITE_ACCESS, _NO_WRITE_ACCESS_FIX + _IF_PROTECTED
-    if refs.is_coordination(ref):
+    if refs.is_coordination(ref):  # the lease or one of a run's refs, rather than a state branch
         return _COORDINATION_RULE, _COORDINATION_FIX.format(pattern=refs.patterns_shown) + _IF_PROTECTED
     return _BRANCH_RULE, _BRANCH_FIX.format(ref=ref) + _IF_PROTECTED
 
 
 def _rejected_ref(refs: StateRefs, result: PushResult) -> tuple[str, str]:
-    """Return the rejected ref and the remote's reason. That text affects only the message, never behaviour."""
+    """Return the ref to blame and the remote's reason. That text affects only the message, never behaviour.
+
+    If Git reports no rejected ref, as when the remote did not respond, the message names the lease ref.
+    """
+    # OUTPACED means that Git sent nothing, because a ref did not have its expected value.
     rejected = [ref for ref, status in result.statuses.items() if status in (RefStatus.REFUSED, RefStatus.OUTPACED)]
+    # One rejected ref fails the whole push. Git gives the other refs a reason such as "atomic push failed".
     with_own_reason = [ref for ref in rejected if "atomic" not in result.reasons.get(ref, "")]
     candidates = with_own_reason or rejected
     ref = candidates[0] if candidates else refs.lease
@@ -277,7 +291,10 @@ def contended(refs: StateRefs, tries: int) -> NylError:
 def diverged(
     refs: StateRefs, remote: RefStore, ref: str, seen: str, now: str | None, restore: str | None = None
 ) -> NylError:
-    """Return the error for a state ref that lost commits. `restore` has the commands if other refs lost some too."""
+    """Return the error for a state ref that lost commits, or that was deleted if `now` is None.
+
+    The fix restores only `ref`. To restore several refs instead, pass the result of `restore_commands` as `restore`.
+    """
     fate = f"is now at {now}, which does not contain that commit" if now else "has been deleted"
     restore = restore or restore_commands(remote, {ref: seen}, {ref: now} if now else {})
     return NylError(
@@ -303,7 +320,10 @@ def history_replaced(refs: StateRefs, remote: RefStore, seen: Mapping[str, str])
 
 
 def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], now: Mapping[str, str]) -> NylError:
-    """Return the error for state refs that lost some runs and recorded others, which restoring them would erase."""
+    """Return the error for state refs that lost runs, and have recorded new runs since.
+
+    The fix offers no force push, because restoring the old commits would erase the new runs.
+    """
     current_tips = [now[ref] for ref in refs.state if ref in now]
     lost_range = " ".join([*seen.values(), "--not", *current_tips])
     return NylError(
@@ -317,7 +337,7 @@ def history_forked(refs: StateRefs, remote: RefStore, seen: Mapping[str, str], n
 
 
 def branches_deleted(refs: StateRefs, remote: RefStore, now: Mapping[str, str], known: Mapping[str, str]) -> NylError:
-    """Return the error for a state whose refs were deleted. `known` has this clone's last commits of them."""
+    """Return the error for a state whose refs were deleted. `known` has any commits that can restore them, by ref."""
     environment = refs.environment
     absent = [ref for ref in refs.state if ref not in now]
     last_seen = " and ".join(f"{ref} at {commit}" for ref, commit in known.items())
@@ -362,6 +382,7 @@ def branches_disagree(
         fix = f"restore it with {restore_commands(remote, {found.behind: known}, now)}"
     else:
         fix = _restore_elsewhere(refs)
+    # Without the lost commits, the branches agree again if the other one is reset too, to `found.matching`.
     if found.matching and not known:
         fix = Sentence(
             fix,
@@ -383,6 +404,7 @@ def restore_commands(remote: RefStore, commits: Mapping[str, str], now: Mapping[
     quoted = []
     for ref, commit in commits.items():
         line = move_command(remote, ref, new=commit, old=now.get(ref))
+        # The push must run in the repository that has the commits.
         line = line.replace("git push", f"{_git(remote)} push", 1)
         quoted.append(f"`{line}`")
     return " and ".join(quoted)
@@ -397,6 +419,7 @@ def _restore_elsewhere(refs: StateRefs) -> str:
 
 
 def _accept_command(refs: StateRefs, remote: RefStore) -> str:
+    """Return the command that makes this clone forget the tips that it has seen, so that it trusts the next fetch."""
     git = _git(remote)
     return (
         f"{git} for-each-ref --format='delete %(refname)' refs/nyl-seen/{refs.environment}/ | {git} update-ref --stdin"
@@ -404,7 +427,7 @@ def _accept_command(refs: StateRefs, remote: RefStore) -> str:
 
 
 def _git(remote: RefStore) -> str:
-    """Return the Git command for the repository that has the state's commits, which may be a private mirror."""
+    """Return `git`, with `--git-dir` if the state's commits are in a bare repository, such as nyl's mirror."""
     repository = remote.repository
     has_working_tree = bool(repository.root)
     return "git" if has_working_tree else shlex.join(["git", f"--git-dir={repository.git_dir}"])

@@ -1,10 +1,11 @@
-"""Conversion between document types and plain data.
+"""Convert state documents to the plain data that is stored as YAML (`to_plain`), and back (`from_plain`).
 
+For example, `InputFile(path="main.tf", digest=d, executable=False)` is stored as `{"path": "main.tf", "digest": d}`.
 msgspec checks the field types. This module adds the rules of the stored format:
 
 * Unknown fields are kept in `extra` and written last.
 * Fields are written in declaration order. None is omitted, and so is an optional field that is empty or at its default.
-* Null reads as absent, except for booleans. An absent collection reads as empty.
+* Null reads as absent, but is an error in a field of type `bool`. An absent collection reads as empty.
 
 `_RULES` lists the exceptions. Changing any of this changes the stored bytes.
 """
@@ -82,14 +83,18 @@ class _Rules(Struct, frozen=True):
     """How one type deviates from the general format. Fields appear under their stored keys."""
 
     keys: str = ""
-    """The stored keys in order, if they differ from the declared fields."""
+    """The stored keys in order, separated by spaces, if they differ from the declared fields.
+
+    A field that is not listed is not stored, unless `write` stores it in another place.
+    """
     defaults: Plain = {}
     """Overrides of the declared defaults. NODEFAULT makes a field required."""
     always: tuple[str, ...] = ()
-    """Optional fields that are omitted only if they are None."""
+    """Optional fields that are written even if they are false, empty or at their default. None is still omitted."""
     read: Callable[[Plain], None] | None = None
     """Adjusts the values in place before msgspec converts them."""
     write: Callable[[Any, Plain], Plain] | None = None
+    """Receives the document and its fields in the general format, and returns the data to store."""
 
 
 class _Field(Struct, frozen=True):
@@ -117,6 +122,7 @@ def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
         read, write = _converters(info.type)
         fields[key] = _Field(info.name, info.type, default, is_always_written, read, write)
         if is_required:
+            # A missing collection is empty. Any other missing value is None, which the type check can then reject.
             when_absent[key] = _EMPTY.get(get_origin(info.type))
         elif key in rules.defaults:
             when_absent[key] = default
@@ -128,6 +134,7 @@ def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
     origin = get_origin(hint)
     arguments = get_args(hint)
     if origin in _UNIONS:
+        # Every union in a document is `X | None`, and None is never passed to a converter.
         return _converters(arguments[0])
     if origin is tuple:
         read_item, write_item = _converters(arguments[0])
@@ -153,6 +160,7 @@ def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
 
 
 def _convert_child(key: str | int, converter: _Converter, value: Any) -> Any:
+    """Convert a field or list item, and add its key to the location of any error."""
     try:
         return converter(value)
     except Malformed as problem:
@@ -185,6 +193,7 @@ def _read_instant(value: Any) -> Instant:
 
 
 def _as_type(key: str, hint: Any, value: Any) -> Any:
+    """Return a field's value as the type `hint`, or raise Malformed with a description of that type."""
     try:
         return convert(value, hint)
     except ValidationError:
@@ -220,6 +229,8 @@ class _Lifecycle(model.Document, frozen=True):
 
 
 class _Project(model.Document, frozen=True):
+    """The stored `project` block of state.yaml."""
+
     path: str
     repository: str | None = None
     commit: str | None = None
@@ -239,6 +250,7 @@ def _write_desired(unit: model.DesiredUnit, plain: Plain) -> Plain:
 
 
 def _read_receipt(values: Plain) -> None:
+    """Move nyl's own version out of `versions`, where it is stored with those of the tools."""
     versions = _as_type("versions", Mapping[str, str], values["versions"])
     values["versions"] = versions
     if "nyl" not in versions:
@@ -252,22 +264,26 @@ def _write_receipt(receipt: model.Receipt, plain: Plain) -> Plain:
 
 
 def _write_condition(condition: model.Condition, plain: Plain) -> Plain:
+    """Store `retryable` only for a failure."""
     if condition.state is not model.ConditionState.FAILED:
         del plain["retryable"]
     return plain
 
 
 def _read_state(values: Plain) -> None:
+    """Validate the fields of `project`. StateRecord keeps that block as a mapping, so it is converted back."""
     if "project" in values:
         project = _convert_child("project", partial(from_plain, _Project), values["project"])
         values["project"] = to_plain(project)
 
 
 def _write_promoted_value(_promoted: PromotedValue, plain: Plain) -> Plain:
+    """Store `value` as the first key even if it is null, because the schema requires it."""
     return {"value": None} | plain
 
 
 def _write_evidence(_evidence: PromotionEvidence, plain: Plain) -> Plain:
+    """Store a missing `override` as null, after the other keys."""
     return plain | {"override": plain.get("override")}
 
 
@@ -279,6 +295,7 @@ def _read_lease(values: Plain) -> None:
 
 
 def _read_checkpoint(values: Plain) -> None:
+    """Build `observed` from the keys that are not the checkpoint's own, which `from_plain` has put in `extra`."""
     values["observed"] = from_plain(model.ObservedUnit, values["extra"])
 
 
@@ -287,7 +304,9 @@ def _write_checkpoint(checkpoint: Checkpoint, plain: Plain) -> Plain:
 
 
 _RULES: dict[type, _Rules] = {
+    # An absent `partial` means that 0.7.0 wrote the override, so false must be stored.
     model.SourceOverride: _Rules(always=("partial",)),
+    # A unit without an incarnation has no `uid`.
     model.UnitIdentity: _Rules(defaults={"uid": None}, always=("uid",)),
     model.Deletion: _Rules(defaults={"teardown": NODEFAULT}),
     model.Attempts: _Rules(always=("started",)),
@@ -296,8 +315,8 @@ _RULES: dict[type, _Rules] = {
     model.DesiredUnit: _Rules(
         keys="unit lifecycle sourceCommit sourceRevision spec resolvedSpec provenance executionKey inputs readiness "
         "claims formerNames previousCommit twin sparedSince attempts secretRanges",
-        defaults={"executionKey": ""},
-        always=("claims",),
+        defaults={"executionKey": ""},  # a unit that was held before its first run has no key
+        always=("claims",),  # absent means that the driver or nyl version recorded none
         read=_read_desired,
         write=_write_desired,
     ),
@@ -305,8 +324,8 @@ _RULES: dict[type, _Rules] = {
         keys="executionKey behaviorVersion run readDesired startedAt finishedAt versions provenance outputs artifacts "
         "approval abandonedTeardown dependencyRuns secretRanges artifactSecretRanges secretVariables "
         "secretVersions reportedRotations outputsRun outputsChangedAt replacedAt removedOutput sensitiveReads",
-        defaults={"versions": NODEFAULT},
-        always=("dependencyRuns",),
+        defaults={"versions": NODEFAULT},  # it contains at least nyl's version
+        always=("dependencyRuns",),  # absent means that an earlier release wrote the receipt
         read=_read_receipt,
         write=_write_receipt,
     ),

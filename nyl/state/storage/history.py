@@ -1,4 +1,8 @@
-"""Reading a state's transition history, and the state as of an earlier commit."""
+"""Read the history of an environment's state.
+
+`walk` yields every commit of one state ref, and `transitions` keeps those of this environment. `history` merges the
+transitions of the desired and observed refs, as for `nyl history`. `read_at` returns the state at an earlier commit.
+"""
 
 from collections.abc import Collection, Iterator
 
@@ -20,7 +24,9 @@ from nyl.state.storage.errors import history_unavailable
 
 _LOG_FORMAT = "%H%x00%at%x00%an <%ae>%x00%B"
 _FIRST_DEPTH = 20
+"""The number of commits that a caller is expected to read, unless it specifies one."""
 _GROWTH_FACTOR = 10
+"""If a caller reads more commits than expected, each further log page and fetch is larger by this factor."""
 
 
 class TransitionCommit(Struct, frozen=True):
@@ -46,8 +52,9 @@ def walk(
 
     The first fetch covers `expected` commits; use `islice(walk(access, tip, n), n)` for the last n. The walk ends only
     at the ref's first commit. Raises NYL-SOURCE-MISSING or NYL-REMOTE-UNAVAILABLE if history cannot be fetched.
-    Without `summaries`, only headlines and trailers are parsed. With `files`, a partial clone fetches the files of
-    several commits together.
+
+    Without `summaries`, the YAML in each message, which has the units' results, is not parsed. With `files`, a partial
+    clone fetches the files of several commits together.
     """
     is_tip = True
     for page in _pages(access, tip, expected):
@@ -63,6 +70,7 @@ def walk(
 
 
 def _pages(access: StateAccess, tip: str, expected: int) -> Iterator[list[_LogEntry]]:
+    """Yield the log in pages, and fetch more history whenever it ends at a shallow clone's boundary."""
     repository = access.repository
     oldest = tip
     commits_read = 0
@@ -71,6 +79,7 @@ def _pages(access: StateAccess, tip: str, expected: int) -> Iterator[list[_LogEn
         was_shallow = repository.is_shallow
         old_boundary = boundary(repository)
         page_size = min(max(expected, commits_read * _GROWTH_FACTOR), FULL_DEPTH)
+        # A later page starts at the last commit of the previous one, and skips it.
         page = _log(repository, oldest, skip=1 if commits_read else 0, limit=page_size)
         yield page
         if page:
@@ -78,10 +87,11 @@ def _pages(access: StateAccess, tip: str, expected: int) -> Iterator[list[_LogEn
             commits_read += len(page)
         if len(page) == page_size:
             continue
+        # The local history has ended. Only a shallow clone can lack older commits.
         if not was_shallow or _is_root(repository, oldest):
             return
         if oldest in (old_boundary - boundary(repository)):
-            continue  # another walk has deepened the clone
+            continue  # another walk has fetched this commit's parents in the meantime
         if fetched_depth == FULL_DEPTH:
             raise history_unavailable(access.refs, access.remote.description)
         known_depth = max(commits_read, fetched_depth)
@@ -91,14 +101,15 @@ def _pages(access: StateAccess, tip: str, expected: int) -> Iterator[list[_LogEn
 
 
 def _is_root(repository: Repository, commit: str) -> bool:
+    """Check whether a commit really has no parents, and not just none that a shallow clone has fetched."""
     return not stored_parents(repository, [commit])[commit]
 
 
 def _log(repository: Repository, tip: str, skip: int, limit: int) -> list[_LogEntry]:
-    """Return the `_FIELDS` of up to `limit` local commits."""
-    # Other parents are archives, such as worktree snapshots.
+    # A state commit's other parents only keep commits reachable, such as the one that --worktree creates.
     options = ("--first-parent", f"--skip={skip}", f"--max-count={limit}", f"--format={_LOG_FORMAT}")
     values = repository.checked("log", "-z", *options, tip).decode(errors="replace").split("\0")
+    # Each of a commit's four fields ends with a NUL, so `zip` drops the empty string after the last one.
     rows = zip(values[0::4], values[1::4], values[2::4], values[3::4], strict=False)
     return [_LogEntry(commit, seconds, author, message) for commit, seconds, author, message in rows]
 
@@ -106,7 +117,7 @@ def _log(repository: Repository, tip: str, skip: int, limit: int) -> list[_LogEn
 def transitions(
     access: StateAccess, tip: str, names: Collection[str] = (), expected: int = _FIRST_DEPTH
 ) -> Iterator[TransitionCommit]:
-    """Like `walk`, but yield only the environment's transitions. `names` adds its previous names."""
+    """Like `walk`, but yield only this environment's transitions. If it was renamed, pass its earlier `names`."""
     wanted = (access.refs.environment, *names)
     return (entry for entry in walk(access, tip, expected) if entry.record.trailers.get(ENVIRONMENT) in wanted)
 
@@ -116,6 +127,7 @@ def history(
 ) -> list[TransitionCommit]:
     """Return an environment's transitions on both state refs, newest first.
 
+    A transition that wrote to both refs is listed once, with its commit on the observed ref.
     `unit` selects the transitions in which that unit was attested or has a result other than `current`.
     """
     entries: dict[tuple[str, str], TransitionCommit] = {}
@@ -123,7 +135,8 @@ def history(
         keys_on_ref: set[tuple[str, str]] = set()
         for entry in transitions(access, tip, environment_names(snapshot.record), expected=limit or FULL_DEPTH):
             if unit is None or _concerns(entry.record, unit):
-                # A run writes one transition, and another one for holds that arrive meanwhile.
+                # Both commits of a transition have the same run ID and headline. The ID is not enough, because a run
+                # writes a second transition for holds that arrive meanwhile.
                 key = (entry.record.run or entry.commit, entry.record.headline)
                 entries.setdefault(key, entry)
                 keys_on_ref.add(key)
@@ -140,7 +153,7 @@ def _concerns(record: TransitionRecord, unit: str) -> bool:
     return isinstance(result, dict) and result.get("result") != "current"
 
 
-@renamed(sighting="tips")
+@renamed(sighting="tips")  # the parameter's name in 0.1.0
 def read_at(access: StateAccess, tips: RefTips, revision: str) -> StateSnapshot:
     """Return the state after the transition at `revision`, on either state ref.
 
@@ -171,7 +184,10 @@ def _is_on(access: StateAccess, tips: RefTips, ref: str, commit: str) -> bool:
 
 
 def _matching_commit(access: StateAccess, commit: str, other_tip: str | None, read_trailer: str) -> str:
-    """Return the matching commit on the other state ref: the same run's, or else the one that the run read."""
+    """Return the commit that the same run wrote to the other state ref, or else the one that it read there.
+
+    `read_trailer` is the trailer that records the latter. Return `commit` itself if it has no such trailer.
+    """
     record = parse_transition(access.message(commit))
     for entry in transitions(access, other_tip or ""):
         if record.run is not None and entry.record.run == record.run:

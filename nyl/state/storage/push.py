@@ -1,4 +1,13 @@
-"""Building and rebasing a transition's commits, and detecting whether they reached the remote."""
+"""Prepare a transition's commits for a push, and handle the push's outcome. The caller does the pushing.
+
+Suppose that `dev` and `prod` store their states on the same branches, and `prod` pushes first. `dev` then does this:
+
+1. `write` creates a commit for each changed state ref. Its parent, the "base", is the tip that the run read.
+2. The caller pushes `updates`. If the push is not confirmed, it fetches the refs' `tips`.
+3. `reached` checks whether the push succeeded anyway. If not, `follow` makes the commits of `prod` the new bases, and
+   the caller returns to step 1.
+4. After a successful push, `remember` caches the new state.
+"""
 
 from collections.abc import Mapping
 
@@ -24,7 +33,11 @@ class StateMoved(Exception):
 
 
 class TransitionPush:
-    """A transition being pushed. Its commits are rebased when another writer moves a shared ref."""
+    """One transition's commits on the desired and observed refs, which may be the same ref.
+
+    `snapshot` is the state that the run read. `archive` has commits that must stay reachable although they may be on no
+    branch, such as the one that --worktree creates. They become additional parents of the observed ref's commit.
+    """
 
     def __init__(
         self,
@@ -49,13 +62,14 @@ class TransitionPush:
         self._bases = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
         for ref, base in self._bases.items():
             self._files[ref].update(record_files(access.paths, transition))
-            if transition.ends:
+            if transition.ends:  # delete all of the state's files
                 for path in filter(access.paths.owns, access.documents.tree(base)):
                     self._files[ref][path] = None
         self._written: dict[str, str] = {}
         self._refs_to_write = self._select_refs()
 
     def _select_refs(self) -> list[str]:
+        """Return the refs that get a commit. A transition that `announces` an event gets one even without changes."""
         selected = [ref for ref, files in self._files.items() if files]
         is_message_only = self.transition.announces and not selected
         needs_observed_commit = is_message_only or bool(self._archive)
@@ -75,12 +89,12 @@ class TransitionPush:
         return commits[len(specs) :]
 
     def updates(self) -> list[RefUpdate]:
-        """Return a compare-and-swap update for every state ref, including unchanged ones."""
+        """Return an update for every state ref, even an unchanged one, so that the push fails if either has moved."""
         return [RefUpdate(ref, self._new_tip(ref), base) for ref, base in self._bases.items()]
 
-    @renamed(sighting="tips")
+    @renamed(sighting="tips")  # the parameter's name in 0.1.0
     def reached(self, tips: RefTips) -> bool:
-        """Check whether the commits written last are in the history of the state refs."""
+        """Check whether the fetched state refs contain the commits of the last `write`, which must come first."""
         return all(self._contains(tips.at(ref), commit) for ref, commit in self._written.items())
 
     @renamed(sighting="tips")
@@ -105,7 +119,7 @@ class TransitionPush:
 
     @property
     def tips(self) -> Mapping[str, str]:
-        """The last commit written for each changed state ref."""
+        """The commits of the last `write`, by ref. They are the remote's tips once the push has succeeded."""
         return self._written
 
     def remember(self) -> None:
@@ -118,7 +132,7 @@ class TransitionPush:
 
     @property
     def landed(self) -> Landed:
-        """The commits written last, as a result."""
+        """The same commits as `tips`, in the form that a successful push returns to the run."""
         refs = self._access.refs
         return Landed(self._written.get(refs.desired), self._written.get(refs.observed))
 
@@ -130,13 +144,17 @@ class TransitionPush:
         return (self._bases[ref], *archive)
 
     def _contains(self, tip: str | None, commit: str) -> bool:
+        # A ref that is still at its base cannot contain the new commit, so its history need not be searched.
         if tip is None or tip in self._bases.values():
             return False
         return self._access.seen.contains(tip, ancestor=commit)
 
 
 def _new_worktree_commits(transition: Transition, snapshot: StateSnapshot) -> list[str]:
-    """Return newly referenced worktree snapshots. Those of dead runs would be lost with their run refs."""
+    """Return the --worktree commits that the transition's units refer to, and the recorded units do not.
+
+    Those of imported dead runs would otherwise be lost with their run refs.
+    """
     written = {document.source_revision for document in transition.desired.values() if document is not None}
     recorded = {document.source_revision for document in snapshot.desired.values()}
     return [commit for revision in sorted(written - recorded) if (commit := snapshot_of(revision)) is not None]

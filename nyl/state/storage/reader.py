@@ -1,7 +1,14 @@
-"""Read state documents from commits.
+"""Read and validate state documents, and cache them so that unchanged YAML is not parsed again.
 
-Each environment's most recent state is cached, so that reading it again parses no YAML. The blobs that are not cached
-are read in one batch and validated.
+Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
+state that it read, and parses only the files of `db`, in one batch. If this clone made the change, `learn` has already
+cached the new documents, and they are not parsed either. There are two caches:
+
+* The environment's last state, as a whole. It is kept in memory, and on disk by `StateCache`.
+* Parsed YAML by blob ID, on disk. `one` and `units` use it for separate files, such as those of a lease or a run ref.
+
+A state has two "sides": its desired and its observed commit. `FileRole.DESIRED` and `FileRole.OBSERVED` normally mean
+a unit's desired and observed document. As a `side` and as the keys of `ROLES_OF`, they mean these two commits.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -45,15 +52,17 @@ _DOCUMENT_FIELDS = [
     kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _DOCUMENT_MODULES
 ]
 _CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode()):08x}"
+"""Changes with nyl's version and with the documents' fields, which invalidates the states that are cached on disk."""
 
 _ENVIRONMENT_KEY = ""
+"""The result of `_key` for environment.yaml, which has neither a unit nor a name."""
 OBSERVATION_SEPARATOR = "\0"
 """Separates an observation's type from its unit. It cannot occur in a name."""
 ROLES_OF = {
     FileRole.DESIRED: DESIRED_ROLES,
     FileRole.OBSERVED: OBSERVED_ROLES - {FileRole.ARTIFACT},
 }
-"""The side of a state -> the roles that its files have."""
+"""The roles of the files to read from each side. Artifacts are left out, because `artifact` reads them on demand."""
 
 Trees = tuple[str | None, str | None]
 """The tree ids of the state directory in a desired and an observed commit."""
@@ -111,11 +120,15 @@ class StateDocuments(Struct, frozen=True):
 
 
 class _SecretCollector(Struct, frozen=True):
-    """Adds the GitHub secrets that documents locate to `found`, so that a job without their variables masks them."""
+    """Collects in `found` the values of the GitHub secrets that are stored in documents, as in a unit's output.
+
+    A document's `secret_ranges` are the positions of these secrets in its values. A job that has not been given a
+    secret can therefore still mask it.
+    """
 
     found: set[str]
     _artifact_ranges: dict[str, tuple[tuple[int, int], ...]] = {}
-    """By digest. An artifact is read on demand, after its receipt."""
+    """The positions from each receipt, by artifact digest. The artifact itself is read later, on demand."""
 
     def collect(self, document: object) -> None:
         match document:
@@ -146,7 +159,10 @@ class _SecretCollector(Struct, frozen=True):
 
 
 class DocumentReader:
-    """Reads the documents of one environment. Errors: NYL-STATE-CORRUPT and NYL-STATE-VERSION, with file and commit."""
+    """Reads the documents of one environment, and adds the GitHub secrets in them to the set `secrets`.
+
+    Raises NYL-STATE-CORRUPT and NYL-STATE-VERSION, with the file and commit.
+    """
 
     def __init__(
         self, objects: ObjectReader, cache: Cache, environment: str, paths: StatePaths, secrets: set[str] | None = None
@@ -159,12 +175,12 @@ class DocumentReader:
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
         self._from_run_refs: dict[int, object] = {}
-        """Documents read from run refs, by `id`. They need no normalising when a transition writes them."""
+        """The documents that `units` has read, by `id`. `_with_written` can cache them as they are."""
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
-        """Read all state documents. `record` is None if the state is not initialised."""
+        """Read all state documents. `record` is None unless both commits have state.yaml."""
         trees = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
-        with collector_paused():
+        with collector_paused():  # Python's garbage collector would scan the many new objects repeatedly
             known = self._cached_state()
             if known.trees != trees:
                 known = self._read_and_cache(trees, self._state_files(desired_commit, observed_commit), known)
@@ -205,6 +221,7 @@ class DocumentReader:
                     codec.OBSERVATION, observations_by_key(transition), files[FileRole.OBSERVATION], before.observations
                 ),
             )
+            # Read the new state as usual, which caches it. The written blobs are now known, and so are not parsed.
             self._read_and_cache(trees, files, known)
 
     def _with_written(
@@ -222,6 +239,7 @@ class DocumentReader:
             if id(document) in self._from_run_refs:
                 as_read[name] = document
             else:
+                # Encode and decode the document without YAML, so that this run sees it as other readers do.
                 as_read[name] = codec.settled(kind, document, files[name].origin)
         return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
@@ -280,7 +298,10 @@ class DocumentReader:
         return self.one(codec.STATE_RECORD, StoredFile(Origin(commit, self._paths.state), blob)) if blob else None
 
     def is_live(self, commit: str) -> bool:
-        """Check whether a commit contains the environment's state, and that state has not moved elsewhere."""
+        """Check whether a commit contains the environment's state, and that state has not moved elsewhere.
+
+        A state.yaml that cannot be read counts as such a state.
+        """
         try:
             record = self.record(commit)
         except NylError:
@@ -318,11 +339,11 @@ class DocumentReader:
         }
 
     def one(self, wanted: Codec[_T], file: StoredFile) -> _T:
-        """Read one document."""
+        """Read one document of the kind `wanted`."""
         return self._decode(wanted, self._parse_cached([file]), file)
 
     def units(self, wanted: Codec[_T], files: Mapping[str, StoredFile]) -> dict[str, _T]:
-        """Read unit documents by name, checking each against its file name and the environment."""
+        """Read a run ref's start records or checkpoints by unit, and check their unit and environment."""
         documents = self._check_and_decode(wanted, self._parse_cached(files.values()), files)
         for decoded in documents.values():
             document = decoded.observed if isinstance(decoded, Checkpoint) else decoded

@@ -1,4 +1,8 @@
-"""Building the commits and file changes for state, lease and run refs."""
+"""Turn documents into file changes, and file changes into commits for `CommitWriter` to write.
+
+For example, a transition that records a receipt of `db` becomes `{"observed/units/db.yaml": b"..."}` in
+`observed_files`. `Committer.spec` then adds the message, parents and author. Nothing here writes to the repository.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -16,11 +20,15 @@ from nyl.state.model.snapshot import Batch, StateSnapshot, Transition
 from nyl.state.storage import codec
 
 FileChanges = dict[str, bytes | None]
-"""Path -> new content, or None to delete the file."""
+"""Path -> new content, or None to delete the file or the whole directory."""
 
 
 class Committer(Struct, frozen=True):
-    """The identity and timestamp for new commits."""
+    """Builds commit specs with one identity and timestamp.
+
+    `lease` and `run` mark theirs as `is_temporary`. Such a commit is signed only if the remote requires it, so that a
+    failing signer cannot prevent a run from saving its results.
+    """
 
     identity: Identity
     at: Instant
@@ -55,14 +63,18 @@ class Committer(Struct, frozen=True):
         return replace(self.spec(message, files, parents), is_temporary=True)
 
     def first_run(self, run: RunRecord, archive: Sequence[str]) -> CommitSpec:
-        """Return the first commit of a run ref. Its parents serve only to keep `archive` reachable."""
+        """Return the first commit of a run ref. Unlike the later ones, it is signed like a state commit.
+
+        `archive` has commits that may be on no branch, such as the one that --worktree creates. They become parents
+        only to stay reachable, so the new commit has none of their files.
+        """
         message = f"nyl: run of {run.environment}\n\n{RUN_ID}: {run.run}\n"
         files = {RUN_FILE: codec.encode_short(codec.RUN, run)}
         return self.spec(message, files, parents=archive, from_nothing=True)
 
 
 def batch_files(batch: Batch) -> FileChanges:
-    """Return a batch's files for the run ref, excluding the run record."""
+    """Return the start records (`batch.starting`) and checkpoints of one push to a run ref, without run.yaml."""
     files: FileChanges = {}
     for unit, document in batch.starting.items():
         files[run_desired(unit)] = codec.encode(codec.DESIRED_UNIT, document)
@@ -72,7 +84,7 @@ def batch_files(batch: Batch) -> FileChanges:
 
 
 def record_files(paths: StatePaths, transition: Transition) -> FileChanges:
-    """Return a transition's changes to both state refs."""
+    """Return the new state.yaml, if the transition changes it. Both state refs have a copy of that file."""
     record = transition.record
     return {paths.state: codec.encode(codec.STATE_RECORD, record)} if record is not None else {}
 
@@ -104,7 +116,7 @@ def observed_files(paths: StatePaths, transition: Transition, snapshot: StateSna
             files[paths.observation(unit, kind.value)] = content
     for unit, document in transition.observed.items():
         if document is None:
-            unit_directory = paths.beside(unit)
+            unit_directory = paths.beside(unit)  # its artifacts, observations and attestations
             files |= {paths.observed(unit): None, unit_directory: None}
         else:
             files[paths.observed(unit)] = codec.encode(codec.OBSERVED_UNIT, document)
@@ -116,6 +128,7 @@ def observed_files(paths: StatePaths, transition: Transition, snapshot: StateSna
 def _artifact_files(
     paths: StatePaths, unit: str, old: ObservedUnit | None, new: ObservedUnit, contents: Mapping[str, Data]
 ) -> FileChanges:
+    """Write the new receipt's artifacts from `contents`, and delete those that only the old receipt lists."""
     old_digests = old.receipt.artifacts if old and old.receipt else {}
     new_digests = new.receipt.artifacts if new.receipt else {}
     files: FileChanges = {}
@@ -130,7 +143,7 @@ def _artifact_files(
 
 
 def _artifact_bytes(value: object) -> bytes:
-    from nyl.core.yaml import io as yamlio
+    from nyl.core.yaml import io as yamlio  # slow to import
 
     return yamlio.dump(value).encode()
 
