@@ -28,9 +28,9 @@ from nyl.report.documents import Target, TargetForm, section_file
 PREFIX = "NYL_ACTION_"
 _Value = TypeVar("_Value")
 _Default = TypeVar("_Default")
-_LONGEST_KEY = 120
-_MANUAL_CAUSES = (Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED)
-_SELECTING = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
+_KEPT_KEY_LENGTH = 120
+_APPROVAL_SETTING_CAUSES = (Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED)
+_SELECTION_OPTIONS = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
 
 
 class Operation(StrEnum):
@@ -221,7 +221,7 @@ class ReportFiles(Struct, frozen=True):
 
     def document(self) -> dict[str, Any] | None:
         """Read the JSON report, or return None if the command failed before writing it."""
-        return json.loads(read_report_file(self.json)[0]) if self.json.is_file() else None
+        return json.loads(_without_plan_texts(self.json)) if self.json.is_file() else None
 
 
 WRITING = (
@@ -299,7 +299,7 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
 
 def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -> tuple[str, ...]:
     """Return nyl's arguments. Only the `args` input can add options, and its --author overrides `author`."""
-    previews = inputs.operation is Operation.PLAN and inputs.preview and "--teardown" not in inputs.arguments
+    plans_reconcile = inputs.operation is Operation.PLAN and "--teardown" not in inputs.arguments
     revision_option = "--expect-revision" if inputs.operation is Operation.ATTEST else "--revision"
     return (
         inputs.operation.value,
@@ -310,7 +310,7 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
         *(f"--approve={approval}" for approval in inputs.approve),
         *(["--allow-teardown"] if inputs.allow_teardown else []),
         *(f"--allow-teardown-of={unit}" for unit in inputs.allow_teardown_of),
-        *(["--preview"] if previews else []),
+        *(["--preview"] if plans_reconcile and inputs.preview else []),
         *([f"--plan={inputs.plan_file}"] if inputs.plan_file else []),
         *([f"{revision_option}={inputs.revision}"] if inputs.revision else []),
         *([f"--reason={inputs.reason}"] if inputs.reason else []),
@@ -321,11 +321,12 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
     )
 
 
-def planned_units(inputs: ActionInputs, *, texts: bool = False) -> dict[str, dict[str, Any]]:
-    """Return the plan file's units by environment. Plans are empty without `texts`. Raises NYL-ACTION-INPUT."""
+def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dict[str, dict[str, Any]]:
+    """Return the plan file's units by environment. Plan texts are empty by default. Raises NYL-ACTION-INPUT."""
     file = Path(inputs.plan_file)
     with reading_plan_file(inputs):
-        sections = json.loads(file.read_bytes() if texts else read_report_file(file)[0])["environments"]
+        content = file.read_bytes() if with_plan_texts else _without_plan_texts(file)
+        sections = json.loads(content)["environments"]
         return {
             environment: {name: unit for name, unit in section["units"].items() if unit["action"] != Action.NONE}
             for environment, section in sections.items()
@@ -336,8 +337,13 @@ def planned_units(inputs: ActionInputs, *, texts: bool = False) -> dict[str, dic
 def planned_section(inputs: ActionInputs) -> PlannedSection:
     """Return the plan file's section for the step's only environment. Raises NYL-ACTION-INPUT."""
     with reading_plan_file(inputs):
-        content, _ = read_report_file(Path(inputs.plan_file))
-        return msgspec.convert(json.loads(content)["environments"][inputs.environments[0]], PlannedSection)
+        sections = json.loads(_without_plan_texts(Path(inputs.plan_file)))["environments"]
+        return msgspec.convert(sections[inputs.environments[0]], PlannedSection)
+
+
+def _without_plan_texts(report_file: Path) -> bytes:
+    content, _file_digest = read_report_file(report_file)
+    return content
 
 
 @contextmanager
@@ -357,24 +363,27 @@ def plan_approvals(inputs: ActionInputs) -> tuple[str, ...]:
     Without `approve-plan`, these are only the units that their own `approval` setting stops. Units that the `approve`
     input lists with a digest keep that digest.
     """
-    approved = {approval.partition("=")[0] for approval in inputs.approve if "=" in approval}
+    units_with_given_digest = {approval.partition("=")[0] for approval in inputs.approve if "=" in approval}
+    approvals = list[str]()
+    for environment, units in planned_units(inputs).items():
+        for name, unit in units.items():
+            address = f"{environment}/{name}"
+            if name in units_with_given_digest or address in units_with_given_digest:
+                continue
+            if _may_approve(inputs, environment, name, unit):
+                approvals.append(f"{address}={unit['changeDigest']}" if "changeDigest" in unit else address)
+    return tuple(approvals)
 
-    def is_covered(environment: str, name: str, unit: Mapping[str, Any]) -> bool:
-        if unit["action"] == Action.TEARDOWN:
-            return inputs.approve_plan and allows_teardown(inputs, environment, name)
-        return is_manual(unit) or (inputs.approve_plan and unit["action"] == Action.AWAIT_APPROVAL)
 
-    return tuple(
-        f"{environment}/{name}" + (f"={unit['changeDigest']}" if "changeDigest" in unit else "")
-        for environment, units in planned_units(inputs).items()
-        for name, unit in units.items()
-        if approved.isdisjoint({name, f"{environment}/{name}"}) and is_covered(environment, name, unit)
-    )
+def _may_approve(inputs: ActionInputs, environment: str, name: str, unit: Mapping[str, Any]) -> bool:
+    if unit["action"] == Action.TEARDOWN:
+        return inputs.approve_plan and allows_teardown(inputs, environment, name)
+    return is_manual(unit) or (inputs.approve_plan and unit["action"] == Action.AWAIT_APPROVAL)
 
 
 def is_manual(planned: Mapping[str, Any]) -> bool:
     """Return whether a plan file's unit waits for its `approval` setting, now or once its producers have run."""
-    is_stopped = planned["action"] == Action.AWAIT_APPROVAL and planned.get("cause") in _MANUAL_CAUSES
+    is_stopped = planned["action"] == Action.AWAIT_APPROVAL and planned.get("cause") in _APPROVAL_SETTING_CAUSES
     return is_stopped or planned.get("needsApproval", False)
 
 
@@ -401,7 +410,7 @@ def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
 
 
 def _shortened(key: str) -> str:
-    return key if len(key) <= _LONGEST_KEY else f"{key[:_LONGEST_KEY]}#{_digest(key)}"
+    return key if len(key) <= _KEPT_KEY_LENGTH else f"{key[:_KEPT_KEY_LENGTH]}#{_digest(key)}"
 
 
 def _stages(text: str) -> tuple[tuple[str, ...], ...]:
@@ -417,8 +426,8 @@ def _choices(choices: type[StrEnum]) -> str:
 
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
-    operation = inputs.operation
-    with_form = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
+    command = inputs.operation
+    form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
     on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
@@ -446,58 +455,70 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("wait-if-newest", inputs.wait_if_newest, Operation.WAIT),
         ("issue", inputs.issue, Operation.VERIFY),
         ("path", inputs.path, Operation.PROMOTE),
-        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE, *with_form),
+        ("revision", inputs.revision, Operation.ATTEST, Operation.PROMOTE, *form_commands),
         ("reason", inputs.reason, *_WITH_REASON),
-        ("operation", inputs.operation_name, *with_form),
-        ("unit", inputs.unit, *with_form),
-        ("id", inputs.id, *with_form),
-        ("from-environment", inputs.from_environment, *with_form),
-        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *with_form),
+        ("operation", inputs.operation_name, *form_commands),
+        ("unit", inputs.unit, *form_commands),
+        ("id", inputs.id, *form_commands),
+        ("from-environment", inputs.from_environment, *form_commands),
+        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *form_commands),
     ):
-        if value and operation not in supported:
-            problems.add(_misplaced(name, operation, " and ".join(supported)))
+        if value and command not in supported:
+            problems.add(_misplaced(name, command, " and ".join(supported)))
 
 
 def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
-    operation = inputs.operation
+    command = inputs.operation
     _check_plan_file(inputs, problems)
-    if operation is Operation.WAIT and not inputs.wait_for_runs:
+    if command is Operation.WAIT and not inputs.wait_for_runs:
         problems.add(_invalid("The command wait requires wait-for-runs.", "set `wait-for-runs: 30m`"))
-    lacks_lookup = operation is Operation.RECONCILE and not inputs.require_review
-    if lacks_lookup and inputs.compare_values is CompareValues.IF_REVIEWED:
+    ignores_reviews = command is Operation.RECONCILE and not inputs.require_review
+    if ignores_reviews and inputs.compare_values is CompareValues.IF_REVIEWED:
         message = "The input `compare-values: if-reviewed` requires require-review."
         problems.add(_invalid(message, "set `require-review: true`, or remove `compare-values`"))
-    selects_many = inputs.selectors or inputs.groups
+    has_selector_or_group = inputs.selectors or inputs.groups
     _check_plan_stages(inputs, problems)
-    if operation is Operation.SELECT_PIPELINES and (inputs.environments or selects_many or inputs.arguments):
+    if command is Operation.SELECT_PIPELINES and (inputs.environments or has_selector_or_group or inputs.arguments):
         fix = "remove `environment`, `selector`, `group` and `args`"
         problems.add(_invalid("The command select-pipelines considers the whole project.", fix))
-    if operation is Operation.PROMOTE and (not inputs.path or inputs.environments or selects_many):
+    if command is Operation.PROMOTE and (not inputs.path or inputs.environments or has_selector_or_group):
         problems.add(
             _invalid(
                 "The command promote takes a path, which determines the environments.",
                 "set the `path` input to a PromotionPath's name, and remove `environment`, `selector` and `group`",
             )
         )
+    _check_single_environment(inputs, problems)
+    _check_issue(inputs, problems)
+    if len(inputs.comment_key) > LONGEST_KEY:
+        message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
+        problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
+
+
+def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:
+    if len(inputs.environments) == 1 and not (inputs.selectors or inputs.groups):
+        return
+    command = inputs.operation
     for subject, applies in (
-        (f"The command {operation.value}", operation in (Operation.TEARDOWN, Operation.ATTEST, Operation.OPERATE)),
-        ("The plan of an operation", operation is Operation.PLAN and inputs.operation_name),
+        (f"The command {command.value}", command in (Operation.TEARDOWN, Operation.ATTEST, Operation.OPERATE)),
+        ("The plan of an operation", command is Operation.PLAN and inputs.operation_name),
         ("The input require-review", inputs.require_review),
         ("The input wait-for-runs", inputs.wait_for_runs),
         ("The input issue", inputs.issue),
         ("The input run-stages", inputs.run_stages),
         ("The input on-pause", inputs.on_pause is not OnPause.WARN),
     ):
-        if applies and (len(inputs.environments) != 1 or selects_many):
+        if applies:
             fix = "set the `environment` input to one name, and remove `selector` and `group`"
             problems.add(_invalid(f"{subject} takes exactly one environment.", fix))
-    if inputs.issue and (option := next((each for each in inputs.arguments if each.startswith(_SELECTING)), None)):
+
+
+def _check_issue(inputs: ActionInputs, problems: Problems) -> None:
+    selection_options = [argument for argument in inputs.arguments if argument.startswith(_SELECTION_OPTIONS)]
+    if inputs.issue and selection_options:
         # A clean result for some of the units would close the issue about the others.
-        message = f"The input issue reports on one whole environment, but args contains {option!r}."
+        message = f"The input issue reports on one whole environment, but args contains {selection_options[0]!r}."
         problems.add(_invalid(message, "remove that option from `args`, or remove `issue`"))
-    if len(inputs.comment_key) > LONGEST_KEY:
-        message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
-        problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
 
 
 def _check_plan_file(inputs: ActionInputs, problems: Problems) -> None:
@@ -526,10 +547,10 @@ def _check_plan_stages(inputs: ActionInputs, problems: Problems) -> None:
         problems.add(_invalid("The input plan-stages plans whole environments and does not wait.", fix))
 
 
-def _misplaced(name: str, operation: Operation, owners: str) -> NylError:
+def _misplaced(name: str, command: Operation, supported: str) -> NylError:
     return _invalid(
-        f"The input {name} is not supported by the command {operation.value}.",
-        f"remove the input; it applies only to {owners}",
+        f"The input {name} is not supported by the command {command.value}.",
+        f"remove the input; it applies only to {supported}",
     )
 
 

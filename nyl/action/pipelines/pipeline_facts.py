@@ -41,70 +41,84 @@ _JOB_STALLS = {
 
 def changed_environments(workspace: Workspace, base: str | None) -> set[str]:
     """Return the environments that HEAD may have changed since commit `base`."""
-    names = set(workspace.worktree.environments)
+    all_environments = set(workspace.worktree.environments)
     if base is None:
         write_out("Every pipeline is affected, because there is no commit to compare with.\n")
-        return names
+        return all_environments
     if reason := _reason_to_affect_all(workspace, base):
         write_out(f"Every pipeline is affected, because {reason}.\n")
-        return names
+        return all_environments
     invocation = Invocation.unrendered(workspace)
     with closing(invocation.sources):
-        changes = UnitChanges(invocation, base, str(workspace.head))
-        changed = {name for name in sorted(names) if _may_differ(workspace, changes, name, base)}
+        unit_changes = UnitChanges(invocation, base, str(workspace.head))
+        changed = {name for name in sorted(all_environments) if _may_differ(workspace, unit_changes, name, base)}
+    if changed:
+        return changed
+    is_pull_request = checked_out_proposal(workspace) is not None
     # Only a plan's comment warns that the merge deploys nothing.
-    if not changed and checked_out_proposal(workspace) and _changes_unplanned_root(workspace, base):
+    if is_pull_request and _changes_root_without_unit(workspace, base):
         write_out("Every pipeline is affected, because a changed Terraform root belongs to none.\n")
-        return names
-    return changed
+        return all_environments
+    return set()
 
 
 def read_progress(workspace: Workspace, names: Sequence[str], last_job: LastJob) -> PipelineProgress:
     """Read the progress of one pipeline's environments. This runs fingerprints, but no driver's plan."""
     if not names:
         return PipelineProgress(is_up_to_date=True)
-    request = PlanRequest(Selection(names=tuple(names)), source=SourceChoice(proposal=checked_out_proposal(workspace)))
+    source = SourceChoice(proposal=checked_out_proposal(workspace))
+    request = PlanRequest(Selection(names=tuple(names)), source=source)
     try:
         planner = replace(Planner.open(workspace, request), runs_drivers=False)
         with closing(planner.invocation.sources):
-            sections = planner.sections()
-        behind = [section.environment for section in sections if not _is_up_to_date(workspace.worktree, section)]
-        for section in sections:
-            if cause := _recorded_stall(planner.invocation, section, is_behind=section.environment in behind):
-                return PipelineProgress(stall=Stall(section.environment, cause))
-        # The state records neither reviews nor awaited approvals. A job's status outlives its cause, as after a revert.
-        for name in behind:
-            if status := last_job(name):
-                return PipelineProgress(stall=Stall(name, _JOB_STALLS[status]))
+            plans = planner.sections()
+        behind = [plan.environment for plan in plans if not _is_up_to_date(workspace.worktree, plan)]
+        stall = _first_stall(planner.invocation, plans, behind, last_job)
     except NylError as error:
-        _log_doubt(f"Assuming that {enumerated(names)} can be deployed", error)
-        return PipelineProgress()
-    return PipelineProgress(is_up_to_date=not behind)
+        _log_assumption(f"Assuming that {enumerated(names)} can be deployed", error)
+        return PipelineProgress(is_up_to_date=False, stall=None)
+    return PipelineProgress(is_up_to_date=not behind and stall is None, stall=stall)
 
 
-def _is_up_to_date(project: Project, section: EnvironmentReport) -> bool:
+def _is_up_to_date(project: Project, plan: EnvironmentReport) -> bool:
     """Decide like the output `up-to-date`, but ignore the work that would include the pipeline in every team's merge.
 
     A waiting drift repair is for the pipeline's own team to start. The source of a promotion records every commit that
     it reconciles, but needs none that changes only other pipelines.
     """
-    if any(path.from_environment == section.environment for path in project.promotion_paths.values()):
-        section = replace(section, state_changes=False)
+    is_promotion_source = any(path.from_environment == plan.environment for path in project.promotion_paths.values())
+    if is_promotion_source:
+        plan = replace(plan, state_changes=False)
     # The hints only repeat that a unit waits, which the remaining units' actions show too.
-    rest = replace(section.without_waiting_repairs(), exit_hints=())
-    return written_report(report_document(Report(ReportKind.PLAN, (rest,)))).up_to_date
+    plan = replace(plan.without_waiting_repairs(), exit_hints=())
+    json_report = report_document(Report(ReportKind.PLAN, environments=(plan,)))
+    step_outputs = written_report(json_report)
+    return step_outputs.up_to_date
 
 
-def _recorded_stall(invocation: Invocation, section: EnvironmentReport, *, is_behind: bool) -> StallCause | None:
+def _first_stall(
+    invocation: Invocation, plans: Sequence[EnvironmentReport], behind: Sequence[str], last_job: LastJob
+) -> Stall | None:
+    for plan in plans:
+        if cause := _stall_in_state(invocation, plan, is_behind=plan.environment in behind):
+            return Stall(plan.environment, cause)
+    # The state records neither reviews nor awaited approvals. A job's status outlives its cause, as after a revert.
+    for name in behind:
+        if status := last_job(name):
+            return Stall(name, _JOB_STALLS[status])
+    return None
+
+
+def _stall_in_state(invocation: Invocation, plan: EnvironmentReport, *, is_behind: bool) -> StallCause | None:
     workspace = invocation.workspace
     try:
-        _, snapshot = invocation.states.read(workspace.worktree.environments[section.environment])
+        _, snapshot = invocation.states.read(workspace.worktree.environments[plan.environment])
     except NylError as error:
         if error.diagnostic.code is Code.STATE_MISSING:
             return StallCause.NO_STATE
         raise
     lease = assess_lease(snapshot.lease, snapshot.runs, workspace.clock.now())
-    is_superseded = any(each.code is Code.SOURCE_SUPERSEDED for each in section.diagnostics)
+    is_superseded = any(each.code is Code.SOURCE_SUPERSEDED for each in plan.diagnostics)
     return stall_cause(snapshot, lease, is_behind=is_behind, is_superseded=is_superseded)
 
 
@@ -112,16 +126,18 @@ def _reason_to_affect_all(workspace: Workspace, base: str) -> str | None:
     if changes_setup(workspace, base):
         return "nyl.toml, the workflows or the setup action may have changed"
     try:
-        if workspace.project_at(base).environments.keys() - workspace.worktree.environments.keys():
+        removed = workspace.project_at(base).environments.keys() - workspace.worktree.environments.keys()
+        if removed:
             return "an environment was removed"
-        if PolicySet(workspace, str(workspace.head), base_branch=None, default_tip=base).changes:
+        policies_against_base = PolicySet(workspace, str(workspace.head), base_branch=None, default_tip=base)
+        if policies_against_base.changes:
             return "a Policy changed"
     except NylError:
         return f"the project at commit {base[:12]} is invalid"
     return None
 
 
-def _changes_unplanned_root(workspace: Workspace, base: str) -> bool:
+def _changes_root_without_unit(workspace: Workspace, base: str) -> bool:
     changes = ChangedFiles(workspace, base, str(workspace.head))
     try:
         return any(unplanned_root_warnings(changes, planned_environments=workspace.worktree.environments))
@@ -129,16 +145,16 @@ def _changes_unplanned_root(workspace: Workspace, base: str) -> bool:
         return True
 
 
-def _may_differ(workspace: Workspace, changes: UnitChanges, name: str, base: str) -> bool:
+def _may_differ(workspace: Workspace, unit_changes: UnitChanges, name: str, base: str) -> bool:
     before = workspace.project_at(base).environments.get(name)
     after = workspace.worktree.environments[name]
     if before is None or _settings_differ(before, after):
         write_out(f"Environment {name} changed.\n")
         return True
     try:
-        units = changes.affected_units(name, running=())
+        units = unit_changes.affected_units(name, running=())
     except NylError as error:
-        _log_doubt(f"Assuming that {name} changed", error)
+        _log_assumption(f"Assuming that {name} changed", error)
         return True
     if units:
         write_out(f"Affected units in {name}: {enumerated(sorted(units))}.\n")
@@ -147,9 +163,9 @@ def _may_differ(workspace: Workspace, changes: UnitChanges, name: str, base: str
 
 def _settings_differ(before: Environment, after: Environment) -> bool:
     """Ignore the data for templates, such as `values`. It matters only if it changes a unit."""
-    rest = replace(before, location=after.location, values=after.values, document=after.document)
-    return rest != after or before.attestations != after.attestations
+    comparable = replace(before, location=after.location, values=after.values, document=after.document)
+    return comparable != after or before.attestations != after.attestations
 
 
-def _log_doubt(assumption: str, error: NylError) -> None:
+def _log_assumption(assumption: str, error: NylError) -> None:
     write_out(f"{assumption}: {one_line(error.diagnostic.message)}\n")

@@ -58,6 +58,9 @@ class PipelineProgress(Struct, frozen=True):
     stall: Stall | None = None
 
 
+_ProgressOf = Callable[[str], PipelineProgress]
+
+
 class PipelineSelection(Struct, frozen=True):
     """The pipelines of a run, and those that a merge leaves out because of a stall."""
 
@@ -79,12 +82,15 @@ def stall_cause(
     snapshot: StateSnapshot, lease: LeaseAssessment, *, is_behind: bool, is_superseded: bool
 ) -> StallCause | None:
     """Return the stall that an environment's state shows, if any. `is_behind` is whether it has work."""
+    is_leased = lease.status is LeaseAvailability.HELD
     is_drift_check = lease.holder is not None and lease.holder.operation == "verify"
     # A run records its results when it ends, so until then the environment only appears to be up to date.
-    if lease.status is LeaseAvailability.HELD and (is_behind or not is_drift_check):
+    if is_leased and not is_drift_check:
         return StallCause.DEPLOYING
     if not is_behind:
         return None
+    if is_leased:
+        return StallCause.DEPLOYING
     if is_superseded:
         return StallCause.SUPERSEDED
     if snapshot.pause:
@@ -96,81 +102,104 @@ def stall_cause(
     return None
 
 
-def select_pipelines(
-    trigger: Trigger, subjects: Set[str], reads: Reads, progress_of: Callable[[str], PipelineProgress]
-) -> PipelineSelection:
+def select_pipelines(trigger: Trigger, subjects: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
     """Select the pipelines of a run whose commit changes the `subjects`, or whose form names them."""
-    affected = set[str]() if trigger is Trigger.FORM else _with_readers(subjects, reads)
-    candidates = _closure(affected, reads) if trigger is Trigger.PULL_REQUEST else set(reads)
-    behind = {name for name in sorted(candidates - affected) if not progress_of(name).is_up_to_date}
-    # A reader that is up to date gets work when its producer's outputs change.
-    working = affected | _with_readers(behind, reads)
     if trigger is Trigger.PULL_REQUEST:
-        return PipelineSelection(candidates & working)
-
-    links = _links(working, reads)
-    included = _closure(subjects, links)
+        return _select_for_pull_request(subjects, reads, progress_of)
     if trigger is Trigger.FORM:
-        return PipelineSelection(included)
+        return _select_for_form(subjects, reads, progress_of)
+    return _select_for_merge(subjects, reads, progress_of)
 
-    stalled = {}
-    for name in sorted(working - included):
-        together = (name, *sorted(_closure({name}, links)))
-        stalls = (progress_of(each).stall for each in together)
-        if stall := next(filter(None, stalls), None):
-            stalled[name] = stall
-    return PipelineSelection(working - stalled.keys(), stalled)
+
+def _select_for_pull_request(changed: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+    affected = _with_readers(changed, reads)
+    related = _with_producers(affected, reads)
+    may_have_work = affected | _behind_with_readers(related - affected, reads, progress_of)
+    return PipelineSelection(included=related & may_have_work)
+
+
+def _select_for_form(requested: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+    may_have_work = _behind_with_readers(reads.keys(), reads, progress_of)
+    return PipelineSelection(included=_closure(requested, _links(may_have_work, reads)))
+
+
+def _select_for_merge(changed: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+    affected = _with_readers(changed, reads)
+    may_have_work = affected | _behind_with_readers(reads.keys() - affected, reads, progress_of)
+    links = _links(may_have_work, reads)
+    required = _closure(changed, links)
+    stalled = dict[str, Stall]()
+    for pipeline in sorted(may_have_work - required):
+        deployed_together = (pipeline, *sorted(_closure({pipeline}, links)))
+        stalls = (progress_of(member).stall for member in deployed_together)
+        if first_stall := next(filter(None, stalls), None):
+            stalled[pipeline] = first_stall
+    return PipelineSelection(included=may_have_work - stalled.keys(), stalled=stalled)
+
+
+def _behind_with_readers(pipelines: Set[str], reads: Reads, progress_of: _ProgressOf) -> set[str]:
+    behind = {pipeline for pipeline in sorted(pipelines) if not progress_of(pipeline).is_up_to_date}
+    # A reader that is up to date gets work when its producer's outputs change.
+    return _with_readers(behind, reads)
 
 
 def bypass_of(stopped: str, waiting: Set[str], reads: Reads) -> Bypass:
     """Decide which of the `waiting` pipelines can continue without a stopped one. Its readers cannot."""
     blocked = _with_readers({stopped}, reads)
     continuing = waiting - blocked
-    is_linked = not blocked.isdisjoint(_with_readers(continuing, reads))
-    return Bypass(continuing, blocked if is_linked else set(), producers=continuing & _closure({stopped}, reads))
+    blocked_reads_continuing = bool(blocked & _with_readers(continuing, reads))
+    return Bypass(
+        continuing,
+        skipped=blocked if blocked_reads_continuing else set(),
+        producers=continuing & _with_producers({stopped}, reads),
+    )
 
 
 def pipeline_reads(project: Project, producers: Mapping[str, Set[str]]) -> Reads:
     """Derive the pipelines' producers from those of the environments."""
-    pipelines = environment_pipelines(project)
-    reads = {name: set[str]() for name in project.config.github.pipelines}
-    for name, pipeline in pipelines.items():
-        needed = {*producers[name], *_shared_stages(project, pipelines, project.environments[name])}
-        reads[pipeline] |= {pipelines[each] for each in needed if each in pipelines} - {pipeline}
+    pipeline_of = environment_pipelines(project)
+    reads = {pipeline: set[str]() for pipeline in project.config.github.pipelines}
+    for environment, pipeline in pipeline_of.items():
+        needed = set(producers[environment])
+        needed.update(_staging_in_other_pipelines(project, pipeline_of, project.environments[environment]))
+        reads[pipeline] |= {pipeline_of[each] for each in needed if each in pipeline_of} - {pipeline}
     return reads
 
 
 def unrelated_environments(project: Project, producers: Mapping[str, Set[str]], environment: str) -> set[str]:
     """Return the environments that a change to an environment's pipeline neither passes through nor waits for."""
-    pipelines = environment_pipelines(project)
-    if environment not in pipelines:
+    pipeline_of = environment_pipelines(project)
+    if environment not in pipeline_of:
         return set()
     reads = pipeline_reads(project, producers)
-    related = _closure(_with_readers({pipelines[environment]}, reads), reads)
-    return {name for name, pipeline in pipelines.items() if pipeline not in related}
+    related = _with_producers(_with_readers({pipeline_of[environment]}, reads), reads)
+    return {name for name, pipeline in pipeline_of.items() if pipeline not in related}
 
 
-def _shared_stages(project: Project, pipelines: Mapping[str, str], environment: Environment) -> Iterator[str]:
+def _staging_in_other_pipelines(
+    project: Project, pipeline_of: Mapping[str, str], environment: Environment
+) -> Iterator[str]:
     """Yield the other pipelines' environments that are a unit's only one in an earlier stage, such as staging."""
-    lines = project.config.github.stages
+    stages = project.config.github.stages
 
-    def position(each: Environment) -> int:
-        listed = listed_stage(lines, each.name, each.labels)
-        return unlisted_stage(lines) if listed is None else listed
+    def stage_index(each: Environment) -> int:
+        listed = listed_stage(stages, each.name, each.labels)
+        return unlisted_stage(stages) if listed is None else listed
 
-    for earlier in range(position(environment)):
-        stage = [each for each in project.environments.values() if position(each) == earlier]
+    for earlier_index in range(stage_index(environment)):
+        earlier_stage = [each for each in project.environments.values() if stage_index(each) == earlier_index]
         for unit in project.selected(environment):
-            deploying = [each.name for each in stage if each.selects(unit.labels)]
-            if pipelines[environment.name] not in map(pipelines.get, deploying):
-                yield from deploying
+            environments_with_unit = [each.name for each in earlier_stage if each.selects(unit.labels)]
+            pipelines_with_unit = {pipeline_of.get(name) for name in environments_with_unit}
+            if pipeline_of[environment.name] not in pipelines_with_unit:
+                yield from environments_with_unit
 
 
-def _links(working: Set[str], reads: Reads) -> Reads:
+def _links(may_have_work: Set[str], reads: Reads) -> Reads:
     """Link each pipeline that may deploy something with its readers, in both directions."""
     links = {name: set[str]() for name in reads}
     for reader, producers in reads.items():
-        for producer in producers & working:
+        for producer in producers & may_have_work:
             links[reader].add(producer)
             links[producer].add(reader)
     return links
@@ -179,6 +208,10 @@ def _links(working: Set[str], reads: Reads) -> Reads:
 def _with_readers(pipelines: Iterable[str], reads: Reads) -> set[str]:
     readers = {name: {reader for reader in reads if name in reads[reader]} for name in reads}
     return _closure(pipelines, readers)
+
+
+def _with_producers(pipelines: Iterable[str], reads: Reads) -> set[str]:
+    return _closure(pipelines, reads)
 
 
 def _closure(start: Iterable[str], edges: Reads) -> set[str]:

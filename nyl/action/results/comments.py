@@ -3,17 +3,8 @@
 from collections.abc import Sequence
 
 from nyl.action.github_run import approve_workflow_url, markdown_context, open_workspace
-from nyl.action.inputs import (
-    ActionInputs,
-    Operation,
-    planned_section,
-    planned_units,
-    step_key,
-)
-from nyl.action.results.outcomes import (
-    StepReport,
-    has_failed,
-)
+from nyl.action.inputs import ActionInputs, Operation, planned_section, planned_units, step_key
+from nyl.action.results.outcomes import StepReport, has_failed
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Severity
 from nyl.core.exits import Exit
@@ -44,15 +35,17 @@ def step_comment(step: StepReport, number: int) -> str:
     """Return a pull request's comment. A compared plan is posted only if it differs or failed."""
     if step.comparison is None:
         return step.markdown
-    own = step.comparison.requests.get(number, step.comparison)
-    if own.differs or has_failed(step):
-        return f"{own.markdown}\n\n{step.markdown}"
+    comparison_by_pull_request = step.comparison.requests
+    comparison = comparison_by_pull_request.get(number, step.comparison)
+    if comparison.differs or has_failed(step):
+        return f"{comparison.markdown}\n\n{step.markdown}"
     return ""
 
 
 def comment_limit(inputs: ActionInputs, process: Surroundings) -> int:
     """Return the space that a comment has after its marker."""
-    return BODY_LIMIT - len(marker(step_key(inputs, process.environ))) - 1
+    marker_line = marker(step_key(inputs, process.environ)) + "\n"
+    return BODY_LIMIT - len(marker_line)
 
 
 def bare_summary(inputs: ActionInputs, exit: Exit) -> str:
@@ -119,23 +112,32 @@ def with_approval_steps(
     inputs: ActionInputs, step: StepReport, document: Document, process: Surroundings
 ) -> StepReport:
     """Add the digests of the waiting units, and the plans that only the plan file contains."""
-    if not any(any(waiting_units(section["units"], {})) for section in document["environments"].values()):
+    if not _has_waiting_units(document):
         return step
     url = approve_workflow_url(process.environ)
     context = markdown_context(process.environ)
-    origin = from_branch(context, url, context.branch)
-    planned = planned_units(inputs, texts=True) if inputs.plan_file else {}
-    steps = list[str]()
-    units = list[WaitingUnit]()
+    branch_hint = from_branch(context, url, context.branch)
+    planned = planned_units(inputs, with_plan_texts=True) if inputs.plan_file else {}
+    instructions = list[str]()
+    all_waiting = list[WaitingUnit]()
     for environment, section in document["environments"].items():
         if waiting := list(waiting_units(section["units"], planned.get(environment, {}))):
-            steps.append(approval_steps(url, environment, waiting, origin))
-            units += waiting
-            digests = digests_input(waiting)
-            text = f"Review the plans in the job summary, then run {workflow_name(url)}{origin} for {environment}"
-            text += f" with the digests {digests}" if digests else "."
-            write_out(f"{workflow_command('notice', text, title=Code.APPROVAL_MISSING.value)}\n")
-    return _with_steps_and_plans(inputs, step, "\n\n".join(steps), units, process)
+            instructions.append(approval_steps(url, environment, waiting, branch_hint))
+            all_waiting += waiting
+            _print_approval_notice(url, environment, waiting, branch_hint)
+    return _with_instructions_and_plans(inputs, step, "\n\n".join(instructions), all_waiting, process)
+
+
+def _has_waiting_units(document: Document) -> bool:
+    sections = document["environments"].values()
+    return any(unit for section in sections for unit in waiting_units(section["units"], planned={}))
+
+
+def _print_approval_notice(url: str, environment: str, waiting: Sequence[WaitingUnit], branch_hint: str) -> None:
+    digests = digests_input(waiting)
+    text = f"Review the plans in the job summary, then run {workflow_name(url)}{branch_hint} for {environment}"
+    text += f" with the digests {digests}" if digests else "."
+    write_out(f"{workflow_command('notice', text, title=Code.APPROVAL_MISSING.value)}\n")
 
 
 def with_resume_steps(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
@@ -143,21 +145,22 @@ def with_resume_steps(inputs: ActionInputs, step: StepReport, process: Surroundi
     from nyl.report.markdown.deploy_steps import resume_steps
 
     [environment] = inputs.environments
+    is_promoted = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
     # An approval would deploy the promotion that was rolled back.
-    if open_workspace(process).worktree.environments[environment].source.promotion_path:
+    if is_promoted:
         return step
     units = list[WaitingUnit]()
     # The digests in a plan from before the rollback are outdated.
     if inputs.plan_file and planned_section(inputs).pause is not None:
-        units += paused_units(planned_units(inputs, texts=True)[environment])
-    steps = resume_steps(environment, units, markdown_context(process.environ))
-    return _with_steps_and_plans(inputs, step, steps, units, process)
+        units += paused_units(planned_units(inputs, with_plan_texts=True)[environment])
+    instructions = resume_steps(environment, units, markdown_context(process.environ))
+    return _with_instructions_and_plans(inputs, step, instructions, units, process)
 
 
-def _with_steps_and_plans(
-    inputs: ActionInputs, step: StepReport, steps: str, units: Sequence[WaitingUnit], process: Surroundings
+def _with_instructions_and_plans(
+    inputs: ActionInputs, step: StepReport, instructions: str, units: Sequence[WaitingUnit], process: Surroundings
 ) -> StepReport:
-    added = f"\n{steps}"
+    added = f"\n{instructions}"
     return replace(
         step,
         markdown=with_plans(step.markdown + added, units, comment_limit(inputs, process)),
@@ -181,16 +184,22 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
         return step
     workspace = open_workspace(process)
     context = markdown_context(process.environ)
+    is_plan = inputs.operation is Operation.PLAN
+
     # A rollback that stops before its first change has no pause yet, but the run that continues it starts one.
-    is_unfinished = inputs.operation is not Operation.PLAN and document["exit"] != Exit.OK
+    is_unfinished = not is_plan and document["exit"] != Exit.OK
     may_pause = is_unfinished or has_pause_alert(step, Severity.WARNING)
-    duration = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
-    if inputs.operation is Operation.PLAN or inputs.is_rollback or "pause" in section:
-        duration = joined([duration, later_stages_note(later_environments(workspace, environment, process))])
-    if inputs.operation is Operation.PLAN:
-        note = plan_note(section["source"], context, is_plan_only=inputs.plan_only)
-        return replace(step, summary=f"{step.summary}\n{note} {duration}\n")
-    planned = planned_units(inputs, texts=True).get(environment, {})
+    closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
+    may_be_rollback = is_plan or inputs.is_rollback or "pause" in section
+    if may_be_rollback:
+        later = later_environments(workspace, environment, process)
+        closing_notes = joined([closing_notes, later_stages_note(later)])
+
+    if is_plan:
+        note_for_reviewers = plan_note(section["source"], context, is_plan_only=inputs.plan_only)
+        return replace(step, summary=f"{step.summary}\n{note_for_reviewers} {closing_notes}\n")
+    planned = planned_units(inputs, with_plan_texts=True).get(environment, {})
     waiting = list(waiting_units(section["units"], planned))
-    steps = result_steps(environment, section, waiting, context, planned)
-    return replace(step, summary=with_plans(f"{step.summary}\n{joined([steps, duration])}", waiting, SUMMARY_LIMIT))
+    instructions = result_steps(environment, section, waiting, context, planned)
+    summary = f"{step.summary}\n{joined([instructions, closing_notes])}"
+    return replace(step, summary=with_plans(summary, waiting, SUMMARY_LIMIT))
