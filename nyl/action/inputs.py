@@ -1,6 +1,11 @@
 """Read the Action's inputs and build the command line that they describe.
 
-Inputs arrive in NYL_ACTION_* variables, so that none is interpolated into a script.
+For a step with `command: plan` and `environment: dev`, `action_inputs` parses and checks the inputs, and `command_line`
+returns `plan --environment=dev ...`. Inputs arrive in NYL_ACTION_* variables, so that none is interpolated into a
+script. Other functions read the *plan file*, the JSON report of an earlier plan step, and identify the step's comment.
+
+A *command* is a value of the input `command`, although its type is named `Operation`. An *operation*, such as `hold`,
+is a task that a person chooses in the form that starts the `nyl-operate` workflow. The command `operate` runs it.
 """
 
 import json
@@ -29,12 +34,14 @@ PREFIX = "NYL_ACTION_"
 _Value = TypeVar("_Value")
 _Default = TypeVar("_Default")
 _KEPT_KEY_LENGTH = 120
+"""How much of a long comment key is kept, before a hash. The result stays below the limit, `LONGEST_KEY`."""
 _APPROVAL_SETTING_CAUSES = (Cause.APPROVAL, Cause.DESTRUCTIVE, Cause.DIGEST_REQUIRED)
+"""The stops that a unit's `approval` setting causes: `manual`, `when: destructive` and `requireDigest`."""
 _SELECTION_OPTIONS = ("--unit", "--environment", "--selector", "--group", "-e", "-l", "-g")
 
 
 class Operation(StrEnum):
-    """The commands that the Action supports."""
+    """The values of the input `command`."""
 
     PLAN = "plan"
     RECONCILE = "reconcile"
@@ -85,17 +92,19 @@ class PlannedPause(Struct, frozen=True):
 
 
 class PlannedSection(Struct, frozen=True):
-    """The deployed commit and the pause in an environment's part of a plan file."""
+    """Two fields of an environment in a plan file."""
 
     replaces: str | None = None
+    """The commit that was deployed when a plan with --source was made."""
     pause: PlannedPause | None = None
 
 
 @dataclass(frozen=True)
 class ActionInputs:
-    """A step's parsed inputs."""
+    """A step's parsed inputs. `action.yml` describes them all."""
 
     operation: Operation
+    """The input `command`."""
     environments: tuple[str, ...] = ()
     selectors: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
@@ -110,12 +119,16 @@ class ActionInputs:
     token: str = field(default="", repr=False)
     allow_teardown_of: tuple[str, ...] = ()
     preview: bool = True
+    """Whether a plan includes provisional plans (--preview). It is unrelated to the command `preview`."""
     compare: bool = False
+    """Whether to compare a plan with that of the merged pull request."""
     plan_file: str = ""
     approve_plan: bool = False
     stages: tuple[str, ...] = ()
+    """The deployment order for `validate`. Each line selects a *stage*: environments that can run in parallel."""
     fail_on_unplanned: bool = False
     path: str = ""
+    """The PromotionPath for `promote`."""
     revision: str = ""
     reason: str = ""
     require_review: bool = False
@@ -124,24 +137,30 @@ class ActionInputs:
     wait_for_runs: timedelta | None = None
     cache_providers: bool = False
     issue: bool = False
+    """Whether `verify` keeps its findings in a GitHub issue."""
     release_branches: tuple[str, ...] = ()
     skip_environments: tuple[str, ...] = ()
     require_environment: str = ""
     require_stages_for: str = ""
+    """A unit, or `*`. If it has changed, `wait` fails unless the earlier stages have deployed this commit."""
     plan_stages: tuple[tuple[str, ...], ...] | None = None
+    """The environments, by stage, that one `plan` step plans before the first stage starts."""
     is_reviewed: bool = False
-    """Whether `require-review` found that a reviewer approved the run."""
+    """Not an input. It is set later, if `require-review` finds that a reviewer approved the run."""
     subcommand: tuple[str, ...] = ()
-    """The subcommand and arguments that `preview` chose."""
+    """Not an input. The command `preview` sets it later, to the subcommand and arguments that it chose."""
     operation_name: str = ""
-    """The `operation` input, such as `hold`."""
+    """The input `operation`, such as `hold`. It arrives in NYL_ACTION_OPERATION_NAME."""
     unit: str = ""
     id: str = ""
+    """The lock ID, run ID or digests that the operation needs."""
     on_pause: OnPause = OnPause.WARN
     preview_label: str = ""
     plan_only: bool = False
     wait_if_newest: timedelta | None = None
+    """A longer `wait_for_runs`, which applies while the run's commit is the newest on its branch."""
     run_stages: tuple[tuple[str, ...], ...] = ()
+    """The environments, by stage, that this workflow run deploys."""
     pipelines: tuple[str, ...] = ()
     omitted_pipelines: str = ""
     from_environment: str = ""
@@ -234,7 +253,7 @@ WRITING = (
 )
 """Commands that may commit and therefore need an author."""
 OPERATING = (Operation.OPERATE, Operation.CHECK_OPERATION)
-"""Commands that take the form of the `nyl-operate` workflow."""
+"""Commands whose inputs are the fields of the `nyl-operate` form."""
 _WITH_REASON = (Operation.RECONCILE, Operation.TEARDOWN, Operation.ATTEST, Operation.PROMOTE, Operation.OPERATE)
 
 
@@ -283,7 +302,8 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
         plan_stages=reader.value("plan-stages", _stages, None, "the `stages` output of a validate step"),
         run_stages=reader.value("run-stages", _stages, (), "the `stages` output of a validate step"),
         operation_name=reader.text("operation-name"),
-        unit=reader.verbatim("unit"),  # up to 0.5.0, the workflow's plan step puts it into `args` untrimmed
+        # Workflows that nyl generated up to 0.5.0 also copy the untrimmed value into `args`, so it is checked as is.
+        unit=reader.verbatim("unit"),
         id=reader.text("id"),
         from_environment=reader.text("from-environment"),
         on_pause=reader.value("on-pause", OnPause, OnPause.WARN, _choices(OnPause)),
@@ -298,7 +318,10 @@ def action_inputs(environ: Mapping[str, str]) -> ActionInputs:
 
 
 def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -> tuple[str, ...]:
-    """Return nyl's arguments. Only the `args` input can add options, and its --author overrides `author`."""
+    """Return nyl's arguments. An --author in the input `args` overrides `author`.
+
+    Only `args` can pass arbitrary options. Other values are attached with `=` or follow `--`, so they stay values.
+    """
     plans_reconcile = inputs.operation is Operation.PLAN and "--teardown" not in inputs.arguments
     revision_option = "--expect-revision" if inputs.operation is Operation.ATTEST else "--revision"
     return (
@@ -322,7 +345,10 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
 
 
 def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dict[str, dict[str, Any]]:
-    """Return the plan file's units by environment. Plan texts are empty by default. Raises NYL-ACTION-INPUT."""
+    """Return the plan file's units that have an action, by environment. Raises NYL-ACTION-INPUT.
+
+    Plan texts, such as Terraform's output, can be very large, so they are empty unless `with_plan_texts` is set.
+    """
     file = Path(inputs.plan_file)
     with reading_plan_file(inputs):
         content = file.read_bytes() if with_plan_texts else _without_plan_texts(file)
@@ -358,10 +384,10 @@ def reading_plan_file(inputs: ActionInputs) -> Iterator[None]:
 
 
 def plan_approvals(inputs: ActionInputs) -> tuple[str, ...]:
-    """Return approvals for the plan file's waiting units and allowed teardowns. Raises NYL-ACTION-INPUT.
+    """Return values for --approve, such as `dev/db=sha256:...`, from the plan file. Raises NYL-ACTION-INPUT.
 
-    Without `approve-plan`, these are only the units that their own `approval` setting stops. Units that the `approve`
-    input lists with a digest keep that digest.
+    They cover the units that wait because of their `approval` setting. With `approve-plan`, they also cover the other
+    units that await approval, and the allowed teardowns. A unit is omitted if the input `approve` has a digest for it.
     """
     units_with_given_digest = {approval.partition("=")[0] for approval in inputs.approve if "=" in approval}
     approvals = list[str]()
@@ -402,10 +428,14 @@ def comment_key(inputs: ActionInputs) -> str:
 
 
 def step_key(inputs: ActionInputs, environ: Mapping[str, str]) -> str:
-    """Return the key of a step's comment. A result has one per run and attempt, so that no later run replaces it."""
+    """Return the key of a step's comment. A later comment with the same key replaces it.
+
+    The key of a deployment's result includes the run and the attempt, so that no later run replaces that comment.
+    """
     key = comment_key(inputs)
     if inputs.operation not in (Operation.RECONCILE, Operation.TEARDOWN, Operation.WAIT):
         return key
+    # A `comment-key` input may have the maximum length, which leaves no room for the suffix.
     return f"{_shortened(key)} {environ.get('GITHUB_RUN_ID', '')}.{environ.get('GITHUB_RUN_ATTEMPT', '')}"
 
 

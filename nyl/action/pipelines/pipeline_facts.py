@@ -1,6 +1,10 @@
-"""Read the facts for the `pipeline_rules`: what a commit changes, and how far each pipeline has deployed.
+"""Read the facts with which `pipeline_rules` selects the pipelines of a workflow run.
 
-An error never leaves a pipeline out. It is logged here, and the pipeline's own plan reports it if it persists.
+A *pipeline* is a group of environments in `github.pipelines`, such as one team's staging and production. Suppose that
+the team `search` merges a change. `changed_environments` finds its environments, and `read_progress` then checks each
+other pipeline. If `payments` has work but a unit of it has failed, it has a *stall*, and the run leaves it out.
+
+An error never excludes a pipeline from the run. It is logged here, and the pipeline's plan reports it if it persists.
 """
 
 from collections.abc import Callable, Sequence
@@ -55,7 +59,8 @@ def changed_environments(workspace: Workspace, base: str | None) -> set[str]:
     if changed:
         return changed
     is_pull_request = checked_out_proposal(workspace) is not None
-    # Only a plan's comment warns that the merge deploys nothing.
+    # Merging a change to a Terraform root module that no unit has deploys nothing. Only a plan's comment warns about
+    # that, and without an affected environment, no plan would run.
     if is_pull_request and _changes_root_without_unit(workspace, base):
         write_out("Every pipeline is affected, because a changed Terraform root belongs to none.\n")
         return all_environments
@@ -63,7 +68,11 @@ def changed_environments(workspace: Workspace, base: str | None) -> set[str]:
 
 
 def read_progress(workspace: Workspace, names: Sequence[str], last_job: LastJob) -> PipelineProgress:
-    """Read the progress of one pipeline's environments. This runs fingerprints, but no driver's plan."""
+    """Return whether one pipeline, whose environments are `names`, is up to date or has a stall.
+
+    This plans the environments without tools such as Terraform. It does run the units' `fingerprint` commands, whose
+    output is part of their execution keys.
+    """
     if not names:
         return PipelineProgress(is_up_to_date=True)
     source = SourceChoice(proposal=checked_out_proposal(workspace))
@@ -81,16 +90,19 @@ def read_progress(workspace: Workspace, names: Sequence[str], last_job: LastJob)
 
 
 def _is_up_to_date(project: Project, plan: EnvironmentReport) -> bool:
-    """Decide like the output `up-to-date`, but ignore the work that would include the pipeline in every team's merge.
+    """Return whether an environment's plan succeeded, and leaves a reconcile nothing to run or record.
 
-    A waiting drift repair is for the pipeline's own team to start. The source of a promotion records every commit that
-    it reconciles, but needs none that changes only other pipelines.
+    Two kinds of work are ignored, because they would include the pipeline in every other team's merge:
+
+    * A drift repair that waits, such as for an approval. The pipeline's own team should start it.
+    * Recording a new commit in a promotion's source. It always has one to record, even if only other pipelines changed.
     """
     is_promotion_source = any(path.from_environment == plan.environment for path in project.promotion_paths.values())
     if is_promotion_source:
         plan = replace(plan, state_changes=False)
-    # The hints only repeat that a unit waits, which the remaining units' actions show too.
+    # The exit code must not count a dropped repair as waiting. Any other waiting unit still shows in its action.
     plan = replace(plan.without_waiting_repairs(), exit_hints=())
+    # Decide in the same way as the Action's output `up-to-date`, which is derived from the JSON report.
     json_report = report_document(Report(ReportKind.PLAN, environments=(plan,)))
     step_outputs = written_report(json_report)
     return step_outputs.up_to_date
@@ -99,10 +111,12 @@ def _is_up_to_date(project: Project, plan: EnvironmentReport) -> bool:
 def _first_stall(
     invocation: Invocation, plans: Sequence[EnvironmentReport], behind: Sequence[str], last_job: LastJob
 ) -> Stall | None:
+    """Return a stall from the states, or else from GitHub. `behind` are the environments that are not up to date."""
     for plan in plans:
         if cause := _stall_in_state(invocation, plan, is_behind=plan.environment in behind):
             return Stall(plan.environment, cause)
-    # The state records neither reviews nor awaited approvals. A job's status outlives its cause, as after a revert.
+    # The state does not show a wait for a review or an approval, but the last job does. Only environments with work
+    # count, because a job stays failed even if a revert has since removed its work.
     for name in behind:
         if status := last_job(name):
             return Stall(name, _JOB_STALLS[status])
@@ -152,6 +166,7 @@ def _may_differ(workspace: Workspace, unit_changes: UnitChanges, name: str, base
         write_out(f"Environment {name} changed.\n")
         return True
     try:
+        # With `running=()`, producers in other environments do not count. `pipeline_rules` adds a pipeline's readers.
         units = unit_changes.affected_units(name, running=())
     except NylError as error:
         _log_assumption(f"Assuming that {name} changed", error)
@@ -162,8 +177,12 @@ def _may_differ(workspace: Workspace, unit_changes: UnitChanges, name: str, base
 
 
 def _settings_differ(before: Environment, after: Environment) -> bool:
-    """Ignore the data for templates, such as `values`. It matters only if it changes a unit."""
+    """Return whether an Environment's settings have changed, apart from its location and its data for templates.
+
+    That data, `values` and `document`, matters only if it changes a unit.
+    """
     comparable = replace(before, location=after.location, values=after.values, document=after.document)
+    # `attestations` is a setting, but it is read from the `document` that was just replaced.
     return comparable != after or before.attestations != after.attestations
 
 

@@ -1,11 +1,14 @@
-"""Decide which of the `github.pipelines` a workflow run includes. `pipeline_facts` reads the facts for these rules.
+"""Decide which pipelines a workflow run includes. `pipeline_facts` reads the facts for these rules.
 
-Suppose that `payments` has failed in staging, and `search` merges a change. That run deploys `search`, and any other
-pipeline that has work, but leaves out `payments`. A commit's changes therefore never decide whether a healthy pipeline
-is deployed, so the next merge makes up for a run that was skipped or superseded.
+A *pipeline* is a group of environments in `github.pipelines`, such as one team's staging and production. If it depends
+on another pipeline, it is a *reader* of that *producer*. `pipeline_reads` finds these pairs for the other functions.
 
-If `platform`, which both read, has work too, the three can only be deployed together: its change must pass both teams'
-staging, and their production waits for it.
+Suppose that `payments` has failed in staging, and `search` merges a change. `select_pipelines` includes `search`, and
+leaves out `payments` as *stalled*. It also includes any other pipeline that has work and no stall, even if the commit
+does not change it. The next merge thus makes up for a run that was skipped or superseded.
+
+Suppose that both teams read from `platform`, which has work too. All three are then deployed together, because the
+platform's change must pass both teams' staging, and both teams' production waits for the platform.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
@@ -29,10 +32,11 @@ class Trigger(Enum):
     PULL_REQUEST = auto()
     MERGE = auto()
     FORM = auto()
+    """A person started the workflow, and listed pipelines in its form."""
 
 
 class StallCause(Enum):
-    """Why an environment needs its own team. The value continues a sentence that starts with its name."""
+    """Why an environment is stalled. In a message, the value follows the environment's name."""
 
     NO_STATE = "had no state"
     DEPLOYING = "was still deploying"
@@ -69,11 +73,11 @@ class PipelineSelection(Struct, frozen=True):
 
 
 class Bypass(Struct, frozen=True):
-    """How a new run continues the later stages without a pipeline that has stopped them."""
+    """The form for a new run that continues without a pipeline whose failure has stopped the present run."""
 
     continuing: Set[str]
     skipped: Set[str]
-    """The pipelines whose environments that run must skip, because it would include them with their producers."""
+    """The stopped pipeline and its readers, if one reads from a continuing pipeline and would be included with it."""
     producers: Set[str]
     """The continuing pipelines that the stopped one reads from. Their change may have caused its failure."""
 
@@ -81,10 +85,14 @@ class Bypass(Struct, frozen=True):
 def stall_cause(
     snapshot: StateSnapshot, lease: LeaseAssessment, *, is_behind: bool, is_superseded: bool
 ) -> StallCause | None:
-    """Return the stall that an environment's state shows, if any. `is_behind` is whether it has work."""
+    """Return the stall that an environment's state shows, if any.
+
+    `is_behind` is whether the environment has work, and `is_superseded` whether a newer commit has reached it.
+    """
     is_leased = lease.status is LeaseAvailability.HELD
     is_drift_check = lease.holder is not None and lease.holder.operation == "verify"
-    # A run records its results when it ends, so until then the environment only appears to be up to date.
+    # A run records its results when it ends, so until then the environment may only appear to be up to date.
+    # A drift check's lease counts only below, for an environment that has work.
     if is_leased and not is_drift_check:
         return StallCause.DEPLOYING
     if not is_behind:
@@ -103,7 +111,7 @@ def stall_cause(
 
 
 def select_pipelines(trigger: Trigger, subjects: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
-    """Select the pipelines of a run whose commit changes the `subjects`, or whose form names them."""
+    """Select a run's pipelines. `subjects` are those that its commit changes, or that its form lists."""
     if trigger is Trigger.PULL_REQUEST:
         return _select_for_pull_request(subjects, reads, progress_of)
     if trigger is Trigger.FORM:
@@ -112,6 +120,7 @@ def select_pipelines(trigger: Trigger, subjects: Set[str], reads: Reads, progres
 
 
 def _select_for_pull_request(changed: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+    """Include the changed pipelines and their readers, and those of their producers that may have work."""
     affected = _with_readers(changed, reads)
     related = _with_producers(affected, reads)
     may_have_work = affected | _behind_with_readers(related - affected, reads, progress_of)
@@ -119,11 +128,16 @@ def _select_for_pull_request(changed: Set[str], reads: Reads, progress_of: _Prog
 
 
 def _select_for_form(requested: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+    """Include the requested pipelines and those that must be deployed with them, even if they are stalled."""
     may_have_work = _behind_with_readers(reads.keys(), reads, progress_of)
     return PipelineSelection(included=_closure(requested, _links(may_have_work, reads)))
 
 
 def _select_for_merge(changed: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
+    """Include every pipeline that may have work, unless it or one that must be deployed with it is stalled.
+
+    The changed pipelines, and those that must be deployed with them, are included despite a stall.
+    """
     affected = _with_readers(changed, reads)
     may_have_work = affected | _behind_with_readers(reads.keys() - affected, reads, progress_of)
     links = _links(may_have_work, reads)
@@ -156,7 +170,7 @@ def bypass_of(stopped: str, waiting: Set[str], reads: Reads) -> Bypass:
 
 
 def pipeline_reads(project: Project, producers: Mapping[str, Set[str]]) -> Reads:
-    """Derive the pipelines' producers from those of the environments."""
+    """Return each pipeline's producers. `producers` maps each environment to the environments that it reads from."""
     pipeline_of = environment_pipelines(project)
     reads = {pipeline: set[str]() for pipeline in project.config.github.pipelines}
     for environment, pipeline in pipeline_of.items():
@@ -179,7 +193,11 @@ def unrelated_environments(project: Project, producers: Mapping[str, Set[str]], 
 def _staging_in_other_pipelines(
     project: Project, pipeline_of: Mapping[str, str], environment: Environment
 ) -> Iterator[str]:
-    """Yield the other pipelines' environments that are a unit's only one in an earlier stage, such as staging."""
+    """Yield the environments of other pipelines through which this environment's units must pass first.
+
+    A *stage* is one step of the deployment order. If a unit of `a-prod` is also in an earlier stage, but only in
+    another pipeline's `shared-staging`, then `a-prod` depends on `shared-staging`.
+    """
     stages = project.config.github.stages
 
     def stage_index(each: Environment) -> int:
@@ -196,7 +214,7 @@ def _staging_in_other_pipelines(
 
 
 def _links(may_have_work: Set[str], reads: Reads) -> Reads:
-    """Link each pipeline that may deploy something with its readers, in both directions."""
+    """Return the pairs that must be deployed together, in both directions: a producer with work, and each reader."""
     links = {name: set[str]() for name in reads}
     for reader, producers in reads.items():
         for producer in producers & may_have_work:

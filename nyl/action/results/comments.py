@@ -1,4 +1,12 @@
-"""Compose a step's comment and job summary, by adding alerts and next steps to its command's report."""
+"""Compose a workflow step's comment and job summary, by adding alerts and instructions to its command's report.
+
+Suppose that a reconcile of `staging` stops for an approval. `with_undeployed` warns that `prod` was not deployed, and
+`with_approval_steps` explains how to approve. `step_comment` then returns the text to post.
+
+Each `with_*` function returns a changed `StepReport`. Its `markdown` is the pull request comment, its `summary` is the
+job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report. An
+*operation*, such as `rollback`, is a task of the `nyl-operate` workflow.
+"""
 
 from collections.abc import Sequence
 
@@ -32,10 +40,14 @@ _LONGEST_OMISSIONS = 2_000
 
 
 def step_comment(step: StepReport, number: int) -> str:
-    """Return a pull request's comment. A compared plan is posted only if it differs or failed."""
+    """Return the comment for pull request `number`, or '' for none.
+
+    With the input `compare`, a merge's plan is compared with the pull request's, and is posted if it differs or fails.
+    """
     if step.comparison is None:
         return step.markdown
     comparison_by_pull_request = step.comparison.requests
+    # If the comparison was not possible, there is only a general note that says why.
     comparison = comparison_by_pull_request.get(number, step.comparison)
     if comparison.differs or has_failed(step):
         return f"{comparison.markdown}\n\n{step.markdown}"
@@ -43,7 +55,7 @@ def step_comment(step: StepReport, number: int) -> str:
 
 
 def comment_limit(inputs: ActionInputs, process: Surroundings) -> int:
-    """Return the space that a comment has after its marker."""
+    """Return the space that a comment has after the hidden first line that identifies it."""
     marker_line = marker(step_key(inputs, process.environ)) + "\n"
     return BODY_LIMIT - len(marker_line)
 
@@ -55,7 +67,11 @@ def bare_summary(inputs: ActionInputs, exit: Exit) -> str:
 
 
 def with_undeployed(inputs: ActionInputs, step: StepReport, process: Surroundings, *, stops_job: bool) -> StepReport:
-    """Name the environments and pipelines that this run does not deploy."""
+    """Name the environments that this run does not deploy. `stops_job` is whether the step fails its job.
+
+    `omitted_pipelines` is a note about the groups of environments that the run left out. It is added only to the
+    comment. The step that selected the groups writes it to its own summary.
+    """
     if stops_job and (alert := later_stages_alert(inputs, process)):
         step = with_alert(step, alert)
     if inputs.omitted_pipelines:
@@ -65,7 +81,7 @@ def with_undeployed(inputs: ActionInputs, step: StepReport, process: Surrounding
 
 
 def later_stages_alert(inputs: ActionInputs, process: Surroundings) -> str:
-    """Return an alert with the environments that a failure of this step stops, or ''."""
+    """Return an alert with the environments that would have followed the step's only environment, or ''."""
     if not inputs.run_stages:
         return ""
     from nyl.action.results.bypasses import bypass_advice
@@ -81,7 +97,7 @@ def later_stages_alert(inputs: ActionInputs, process: Surroundings) -> str:
 
 
 def reapply_note(operate_url: str) -> str:
-    """Return the note for a manual deployment without work, which a person may start to deploy a new secret."""
+    """Return the note for a manually started run that finds no work. A person may expect it to deploy a secret."""
     workflow = linked(code("nyl-operate"), operate_url)
     return (
         "> [!NOTE]\n> Changing a GitHub secret or variable runs no unit, so to deploy a new value, "
@@ -90,7 +106,7 @@ def reapply_note(operate_url: str) -> str:
 
 
 def waiting_repairs_note(units: Sequence[str]) -> str:
-    """Return the note for a stage that passes although the units' repairs wait."""
+    """Return the note for a job that passes although the repair of these units' drift is waiting."""
     names = enumerated(map(code, units))
     return (
         f"> [!NOTE]\n> **This commit is deployed.** Only the repair of drift in {names} is waiting, "
@@ -111,7 +127,10 @@ def _after_heading(markdown: str, block: str) -> str:
 def with_approval_steps(
     inputs: ActionInputs, step: StepReport, document: Document, process: Surroundings
 ) -> StepReport:
-    """Add the digests of the waiting units, and the plans that only the plan file contains."""
+    """Explain how to approve the waiting units, and print a workflow notice for each environment that has some.
+
+    Also add the units' plans that the report lacks, from the report of the earlier plan step (the input `plan-file`).
+    """
     if not _has_waiting_units(document):
         return step
     url = approve_workflow_url(process.environ)
@@ -141,16 +160,16 @@ def _print_approval_notice(url: str, environment: str, waiting: Sequence[Waiting
 
 
 def with_resume_steps(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
-    """Add the approval that ends a pause, with the digests that the deployment may need."""
+    """Explain how to end the pause of the step's only environment, with the digests that it may need."""
     from nyl.report.markdown.deploy_steps import resume_steps
 
     [environment] = inputs.environments
     is_promoted = bool(open_workspace(process).worktree.environments[environment].source.promotion_path)
-    # An approval would deploy the promotion that was rolled back.
+    # In a promotion's target, an approval would deploy the promotion that was rolled back.
     if is_promoted:
         return step
     units = list[WaitingUnit]()
-    # The digests in a plan from before the rollback are outdated.
+    # Only a plan that shows the pause was made after the rollback. The digests of an earlier one are outdated.
     if inputs.plan_file and planned_section(inputs).pause is not None:
         units += paused_units(planned_units(inputs, with_plan_texts=True)[environment])
     instructions = resume_steps(environment, units, markdown_context(process.environ))
@@ -174,13 +193,17 @@ def has_pause_alert(step: StepReport, severity: Severity) -> bool:
 
 
 def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document, process: Surroundings) -> StepReport:
-    """Explain in the summary how the operation `deploy` or `rollback` continues, and how long its commit stays."""
+    """Extend the summary of the operation `deploy` or `rollback`, which deploys a chosen commit to one environment.
+
+    Its plan step tells the reviewers what they approve, and its reconcile step explains how to approve waiting units.
+    Both can end with notes on which deployment will replace the commit, and on later environments' waiting jobs.
+    """
     from nyl.action.stages.stage_facts import later_environments
     from nyl.report.markdown.deploy_steps import duration_note, later_stages_note, plan_note, result_steps
 
     [environment] = inputs.environments
     section = document["environments"].get(environment)
-    if section is None or not section.get("source"):
+    if section is None or not section.get("source"):  # the notes below need the source commit
         return step
     workspace = open_workspace(process)
     context = markdown_context(process.environ)
@@ -191,6 +214,7 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     may_pause = is_unfinished or has_pause_alert(step, Severity.WARNING)
     closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
     may_be_rollback = is_plan or inputs.is_rollback or "pause" in section
+    # A rollback does not stop the jobs that would deploy the bad release to later environments.
     if may_be_rollback:
         later = later_environments(workspace, environment, process)
         closing_notes = joined([closing_notes, later_stages_note(later)])
