@@ -5,10 +5,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from nyl.action.inputs import (
-    ActionInputs,
-    Operation,
-)
+from nyl.action.inputs import ActionInputs, Operation
 from nyl.core.codes import Code
 from nyl.core.diagnostics import Diagnostic, Severity
 from nyl.core.exits import Exit
@@ -73,8 +70,10 @@ def step_result(exit: Exit, *, would_change: bool) -> StepResult:
 
 def step_exit(inputs: ActionInputs, exit: Exit) -> Exit:
     """Return the step's exit code. Waiting fails it if `fail-on-waiting` is true, the default except for plan."""
-    fails = inputs.operation is not Operation.PLAN if inputs.fail_on_waiting is None else inputs.fail_on_waiting
-    return Exit.OK if exit is Exit.WAITING and not fails else exit
+    fails_on_waiting = inputs.fail_on_waiting
+    if fails_on_waiting is None:
+        fails_on_waiting = inputs.operation is not Operation.PLAN
+    return Exit.OK if exit is Exit.WAITING and not fails_on_waiting else exit
 
 
 def has_failed(step: StepReport) -> bool:
@@ -86,22 +85,26 @@ def deciding_exit(inputs: ActionInputs, step: StepReport, environ: Mapping[str, 
     """Return the exit code that decides the step's result. A superseded step passes."""
     if step.superseded:
         return Exit.OK
-    return Exit.WAITING if _is_denied_deployment(inputs, step, environ) else step.exit
+    if _only_policies_fail_deployment_plan(inputs, step, environ):
+        return Exit.WAITING
+    return step.exit
 
 
-def _is_denied_deployment(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> bool:
+def _only_policies_fail_deployment_plan(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> bool:
     """Return whether only denials fail a deployment's plan. Its reconcile must record them and deploy other units."""
-    errors = {problem.code for problem in step.report.diagnostics if problem.severity is Severity.ERROR}
-    context = ActionsContext.from_environ(environ) if errors == {Code.POLICY_DENIED} else None
-    return (
-        context is not None
-        and inputs.operation is Operation.PLAN
-        and not inputs.plan_only
-        and "--fail-on-leaving" not in inputs.arguments  # it fails without a diagnostic
-        and context.event in (PUSH, WORKFLOW_DISPATCH)
-        # Only deployments skip superseded runs, and they may run on a release branch.
-        and (context.ref == f"refs/heads/{context.default_branch}" or inputs.skip_superseded)
-    )
+    error_codes = {problem.code for problem in step.report.diagnostics if problem.severity is Severity.ERROR}
+    if error_codes != {Code.POLICY_DENIED}:
+        return False
+    context = ActionsContext.from_environ(environ)
+    if context is None or context.event not in (PUSH, WORKFLOW_DISPATCH):
+        return False
+    # It fails without a diagnostic.
+    if "--fail-on-leaving" in inputs.arguments:
+        return False
+    if inputs.operation is not Operation.PLAN or inputs.plan_only:
+        return False
+    # Only deployments skip superseded runs, and they may run on a release branch.
+    return context.ref == f"refs/heads/{context.default_branch}" or inputs.skip_superseded
 
 
 def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
@@ -110,17 +113,19 @@ def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -
     from nyl.action.stages.stage_facts import merge_environments, project_stages
     from nyl.action.stages.stage_rules import staged_environments
 
-    names = merge_environments(step.report.environments, process, inputs.release_branches)
-    staged = staged_environments(names or (), inputs.skip_environments, inputs.require_environment)
+    environments = merge_environments(step.report.environments, process, inputs.release_branches)
+    staged = staged_environments(environments or (), inputs.skip_environments, inputs.require_environment)
     if inputs.skip_environments:
         text = f"Skipping {enumerated(inputs.skip_environments)}."
         text += "" if staged else " No environment is left to deploy."
         write_out(f"{workflow_command('notice', text, title='nyl')}\n")
     stages = project_stages(inputs.stages, staged, process) if inputs.stages else None
-    # Added last, because a promoted environment is only planned, and has no stage.
-    if names is not None:
-        names += dict.fromkeys([*promotion_targets(names, process), *rotated_environments(process)])
-    return replace(step, merge_environments=names, stages=stages)
+    if environments is not None:
+        # Added last, because a promoted environment is only planned, and has no stage.
+        planned_as_if_promoted = promotion_targets(environments, process)
+        with_changed_secrets = rotated_environments(process)
+        environments.extend(dict.fromkeys([*planned_as_if_promoted, *with_changed_secrets]))
+    return replace(step, merge_environments=environments, stages=stages)
 
 
 def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
@@ -134,27 +139,33 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
         reason = moved_branch_reason(inputs, process)
     if reason is None:
         return step
+
     text = f"A newer commit supersedes this run, and its run continues the deployment: {reason}"
     write_out(f"{workflow_command('notice', text, title=Code.SOURCE_SUPERSEDED.value)}\n")
     note = f"> [!NOTE]\n> {prose(clipped(text, _LONGEST_NOTE))}\n"
     # The newer run has left out any other pipeline that this one was still deploying.
-    if stopped := other_later_pipelines(inputs, process):
-        form = code(f"pipelines: {' '.join(stopped)}")
-        advice = (
-            f"This run does not start the later stages of {enumerated(map(code, stopped))}. If the newer run left them "
-            f"out, wait for the next merge, or run the `nyl-reconcile` workflow with {form}."
-        )
+    if stopped_pipelines := other_later_pipelines(inputs, process):
+        advice = _restart_advice(stopped_pipelines)
         warn(advice)
         note += f"\n> [!WARNING]\n> {advice}\n"
-    ran = step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE
-    others = tuple(problem for problem in step.report.diagnostics if problem.code is not Code.SOURCE_SUPERSEDED)
+
+    keeps_report = step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE
+    remaining = tuple(problem for problem in step.report.diagnostics if problem.code is not Code.SOURCE_SUPERSEDED)
     return replace(
         step,
-        report=replace(step.report, diagnostics=others),
-        markdown=f"{note}\n{step.markdown}" if ran else note,
-        summary=f"{note}\n{step.summary}" if ran else note,
-        comments=ran or bool(stopped),
+        report=replace(step.report, diagnostics=remaining),
+        markdown=f"{note}\n{step.markdown}" if keeps_report else note,
+        summary=f"{note}\n{step.summary}" if keeps_report else note,
+        comments=keeps_report or bool(stopped_pipelines),
         superseded=True,
+    )
+
+
+def _restart_advice(pipelines: Sequence[str]) -> str:
+    workflow_input = code(f"pipelines: {' '.join(pipelines)}")
+    return (
+        f"This run does not start the later stages of {enumerated(map(code, pipelines))}. If the newer run left them "
+        f"out, wait for the next merge, or run the `nyl-reconcile` workflow with {workflow_input}."
     )
 
 

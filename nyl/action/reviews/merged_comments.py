@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
 from functools import cache, partial
-from itertools import islice, product, takewhile
+from itertools import islice, product
 
 from msgspec import Struct
 
@@ -22,6 +22,7 @@ from nyl.engine.rules.comment_approvals import (
     approved_destructions,
     undeployed_commits,
 )
+from nyl.engine.rules.reviewed_plan import ShownUnit
 from nyl.git.history import deepening
 from nyl.git.repository import Repository
 from nyl.github.client import GitHub
@@ -38,8 +39,8 @@ _MAX_COMMITS = 50
 _MAX_TRANSITIONS = 500
 _RAN = (Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.REMOVED, Result.RELEASED)
 _FAILED = (Result.FAILED, Result.UNCERTAIN)
-_OVERRIDES = frozenset({"sourceOverride", "worktreeSource"})
-_FILE = re.compile(rb"^diff --git ", re.MULTILINE)
+_OVERRIDE_KEYS = frozenset({"sourceOverride", "worktreeSource"})
+_FILE_HEADER = re.compile(rb"^diff --git ", re.MULTILINE)
 
 
 class Hunk(Struct, frozen=True):
@@ -51,8 +52,9 @@ class Hunk(Struct, frozen=True):
 
     def overwrites(self, earlier: "Hunk") -> bool:
         """Return whether this removes the lines that `earlier` added, or restores the lines that it only removed."""
-        undone = earlier.added <= self.removed if earlier.added else earlier.removed <= self.added
-        return self.file == earlier.file and undone
+        if self.file != earlier.file:
+            return False
+        return earlier.added <= self.removed if earlier.added else earlier.removed <= self.added
 
 
 def merged_requests(
@@ -65,7 +67,7 @@ def merged_requests(
     for commit in _branch_commits(workspace)[:_MAX_COMMITS]:
         if among is None or commit.id in among:
             requests = commit_pull_requests(github, checked_repository(repository), commit.id)
-            yield from _merging(requests, commit.id, repository)
+            yield from _merged_by_commit(requests, commit.id, repository)
 
 
 class MergedPlans:
@@ -76,8 +78,8 @@ class MergedPlans:
         self._environment = environment_named(workspace, environment)
         self._github = github
         self._repository = checked_repository(repository)
-        self._requests = cache(partial(commit_pull_requests, github, self._repository))
-        self._sections = cache(self._read_sections)
+        self._pull_requests_of = cache(partial(commit_pull_requests, github, self._repository))
+        self._shown_plans = cache(self._read_shown_plans)
         self._is_unattended = cache(partial(is_unattended, github))
         self._hunks = cache(lambda old, new: list(_hunks(workspace.repository, old, new)))
 
@@ -87,35 +89,35 @@ class MergedPlans:
             return  # a pull request's plan does not describe the version that a later promotion deploys
         store = States(self._workspace).store(self._environment)
         transitions = walk(store.access, store.read().observed_commit)
-        history = _branch_commits(self._workspace)
-        ids = [commit.id for commit in history]
-        runs = self._runs(transitions, planned, history)
+        commits = _branch_commits(self._workspace)
+        commit_ids = [commit.id for commit in commits]
+        runs = self._read_runs(transitions, planned, commits)
         for unit, destruction in planned.items():
-            comments_of = partial(self._comments, ids, unit, destruction)
-            yield unit, approved_destructions(destruction, history, runs[unit], comments_of)
+            comments_of = partial(self._plan_comments, commit_ids, unit, destruction)
+            yield unit, approved_destructions(destruction, commits, runs[unit], comments_of)
 
-    def _runs(
+    def _read_runs(
         self, transitions: Iterator[TransitionCommit], planned: Mapping[str, Destruction], commits: Sequence[Commit]
     ) -> dict[str, list[UnitRun]]:
         """Return each unit's runs, newest first, as far back as one can have used a comment."""
         runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
-        incomplete = set(planned)
-        states = frozenset[str]()
+        unfinished_units = set(planned)
+        transitions_read = frozenset[str]()
         for transition in islice(transitions, _MAX_TRANSITIONS):
-            states |= {transition.commit}
+            transitions_read |= {transition.commit}
             time = transition.at.ns / 1e9
-            for unit in incomplete:
-                runs[unit] += self._runs_in(transition, planned[unit].names, states)
-            incomplete = {unit for unit in incomplete if _needs_earlier_runs(runs[unit], commits, time)}
-            if not incomplete:
+            for unit in unfinished_units:
+                runs[unit] += self._runs_in(transition, planned[unit].names, transitions_read)
+            unfinished_units = {unit for unit in unfinished_units if _needs_earlier_runs(runs[unit], commits, time)}
+            if not unfinished_units:
                 break
-            if len(states) == _MAX_TRANSITIONS:
+            if len(transitions_read) == _MAX_TRANSITIONS:
                 # The unread history may end with a rollback.
-                for unit in incomplete:
+                for unit in unfinished_units:
                     runs[unit].append(UnitRun(time, is_override=True))
         return runs
 
-    def _runs_in(self, transition: TransitionCommit, names: Set[str], states: frozenset[str]) -> Iterator[UnitRun]:
+    def _runs_in(self, transition: TransitionCommit, names: Set[str], included_in: frozenset[str]) -> Iterator[UnitRun]:
         record = transition.record
         # A pin is older than the commit that set it.
         source = None if self._environment.source.commit else record.trailers.get(SOURCE_COMMIT)
@@ -124,50 +126,62 @@ class MergedPlans:
                 yield UnitRun(
                     transition.at.ns / 1e9,
                     source,
-                    is_override=not _OVERRIDES.isdisjoint(record.summary),
+                    is_override=not _OVERRIDE_KEYS.isdisjoint(record.summary),
                     has_failed=entry["result"] in _FAILED,
                     execution_key=entry.get("executionKey"),
-                    states=states,
+                    states=included_in,
                 )
 
-    def _comments(self, commits: Sequence[str], unit: str, planned: Destruction, commit: str) -> Iterator[PlanComment]:
+    def _plan_comments(
+        self, commits: Sequence[str], unit: str, planned: Destruction, commit: str
+    ) -> Iterator[PlanComment]:
         """Yield a unit's part in the comments of the pull request that `commit` merged."""
         index = commits.index(commit)
         if index >= _MAX_COMMITS:
             return
-        for request in _merging(self._requests(commit), commit, self._repository):
-            for section in self._sections(request):
-                comment = section.comment_on(unit, request.number)
+        for request in _merged_by_commit(self._pull_requests_of(commit), commit, self._repository):
+            for shown_plan in self._shown_plans(request):
+                comment = shown_plan.comment_on(unit, request.number)
                 # These facts cost API requests, so they are read only where they matter.
-                if comment.pending or planned.without_data_loss(comment.own) != comment.own:
+                if comment.pending or _can_lose_data(comment.own, planned):
                     comment = replace(comment, is_unattended=self._is_unattended(request))
-                if unit in section.units:
+                if unit in shown_plan.units:
                     comment = replace(comment, overwritten_by=frozenset(self._overwriters(request, commits, index)))
                 yield comment
 
-    def _read_sections(self, request: PullRequest) -> list[ShownEnvironment]:
+    def _read_shown_plans(self, request: PullRequest) -> list[ShownEnvironment]:
         """Return the environment's part of each comment about the pull request's final head."""
-        sections = []
+        plans = []
         for comment in own_comments(self._github, CommentTarget(self._repository, request.number)):
             record = read_shown(comment.body or "")
             if record is not None and record.head == request.head_sha:
-                section = record.environments.get(self._environment.name)
-                if section is not None and section.project == project_digest(self._workspace):
-                    sections.append(section)
-        return sections
+                plan = record.environments.get(self._environment.name)
+                if plan is not None and plan.project == project_digest(self._workspace):
+                    plans.append(plan)
+        return plans
 
     def _overwriters(self, request: PullRequest, commits: Sequence[str], index: int) -> Iterator[int | None]:
         """Yield the pull request, or else None, of each later commit that overwrote part of the change at `index`."""
-        later = commits[:index]
-        earlier = commits[index + 1 :]
-        if not later or not earlier:
+        later_commits = commits[:index]
+        earlier_commits = commits[index + 1 :]
+        if not later_commits or not earlier_commits:
             return
-        rebased = list(takewhile(lambda commit: request in self._requests(commit), earlier[:-1]))
-        change = self._hunks(earlier[len(rebased)], commits[index])
-        for commit in later:
-            if any(hunk.overwrites(own) for hunk, own in product(self._hunks(f"{commit}^", commit), change)):
-                merged = _merged(self._requests(commit), self._repository)
-                yield merged[0].number if merged else None
+        own_hunks = self._hunks(self._base_of(request, earlier_commits), commits[index])
+        for commit in later_commits:
+            later_hunks = self._hunks(f"{commit}^", commit)
+            if any(later.overwrites(own) for later, own in product(later_hunks, own_hunks)):
+                later_requests = _closed_in_repository(self._pull_requests_of(commit), self._repository)
+                yield later_requests[0].number if later_requests else None
+
+    def _base_of(self, request: PullRequest, earlier_commits: Sequence[str]) -> str:
+        for commit in earlier_commits[:-1]:
+            if request not in self._pull_requests_of(commit):
+                return commit
+        return earlier_commits[-1]
+
+
+def _can_lose_data(shown: ShownUnit, planned: Destruction) -> bool:
+    return planned.without_data_loss(shown) != shown
 
 
 def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read_until: float) -> bool:
@@ -176,23 +190,25 @@ def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read
     if not undeployed:
         return False
     # A rollback's time may come from a workstation's clock, so the deployment before it is always read.
-    has_deployment = any(not (run.is_override or run.has_failed) for run in runs)
-    return not has_deployment or undeployed[-1].time < read_until
+    if all(run.is_override or run.has_failed for run in runs):
+        return True
+    oldest_undeployed = undeployed[-1]
+    return oldest_undeployed.time < read_until
 
 
-def _merged(requests: Sequence[PullRequest], repository: str) -> list[PullRequest]:
+def _closed_in_repository(requests: Sequence[PullRequest], repository: str) -> list[PullRequest]:
     """A commit's pull requests can include open ones, and those of other repositories in its fork network."""
     return [request for request in requests if not request.is_open and request.repository.lower() == repository.lower()]
 
 
-def _merging(requests: Sequence[PullRequest], commit: str, repository: str) -> list[PullRequest]:
+def _merged_by_commit(requests: Sequence[PullRequest], commit: str, repository: str) -> list[PullRequest]:
     """GitHub reports the merge commit, the squashed commit or the last rebased commit as `merge_sha`."""
-    return [request for request in _merged(requests, repository) if request.merge_sha == commit]
+    return [request for request in _closed_in_repository(requests, repository) if request.merge_sha == commit]
 
 
 def _hunks(repository: Repository, old: str, new: str) -> Iterator[Hunk]:
     patch = repository.checked("diff-tree", "-p", "-r", "-U0", "--no-renames", old, new)
-    for section in _FILE.split(patch)[1:]:
+    for section in _FILE_HEADER.split(patch)[1:]:
         header, *hunks = section.split(b"\n@@ ")
         for hunk in hunks:
             lines = hunk.split(b"\n")[1:]

@@ -82,13 +82,13 @@ def reason_to_plan_later(
     """
     earlier = earlier_environments(name, deployment.stages)
     # A run in an earlier stage is on its way here.
-    if busy := [each for each in (*earlier, name) if each not in deployment.available]:
-        return f"{enumerated(busy)} has a run in progress or no readable state"
-    working = [each for each in earlier if decided.get(each) is not Jobs.NONE]
-    producers = earlier if name in deployment.with_own_source else deployment.producers[name]
-    if awaited := [each for each in working if each in producers]:
-        return f"{enumerated(awaited)} may change first"
-    for each in working:
+    if unavailable := [each for each in (*earlier, name) if each not in deployment.available]:
+        return f"{enumerated(unavailable)} has a run in progress or no readable state"
+    may_change = [each for each in earlier if decided.get(each) is not Jobs.NONE]
+    possible_producers = earlier if name in deployment.with_own_source else deployment.producers[name]
+    if changing_producers := [each for each in may_change if each in possible_producers]:
+        return f"{enumerated(changing_producers)} may change first"
+    for each in may_change:
         if influence := _undeclared_influence(units_of(each), units_of(name), partial(has_work, name)):
             return f"{each} may change first, and {influence}"
     return None
@@ -101,8 +101,8 @@ def _undeclared_influence(earlier: Units | None, later: Units | None, has_work: 
     if later.with_outside_inputs or (later.reading_outside_data and has_work()):
         affected = {*later.with_outside_inputs, *later.reading_outside_data}
         return f"the commit does not contain all inputs of {enumerated(sorted(affected))}"
-    if others := {*(earlier.declared - later.declared), *(earlier.removed - later.removed)}:
-        return f"only that environment deploys or removes {enumerated(sorted(others))}"
+    if only_earlier := {*(earlier.declared - later.declared), *(earlier.removed - later.removed)}:
+        return f"only that environment deploys or removes {enumerated(sorted(only_earlier))}"
     return None
 
 
@@ -119,4 +119,8 @@ def jobs_after(plan: EarlyPlan) -> Jobs:
 
 def remaining_stages(stages: Sequence[Sequence[str]], decided: Mapping[str, Jobs]) -> list[list[str]]:
     """Return the stages without the environments that need no job."""
-    return [left for stage in stages if (left := [name for name in stage if decided.get(name) is not Jobs.NONE])]
+    remaining = []
+    for stage in stages:
+        if with_jobs := [name for name in stage if decided.get(name) is not Jobs.NONE]:
+            remaining.append(with_jobs)
+    return remaining

@@ -50,20 +50,8 @@ def merge_environments(
         environments = open_workspace(process).worktree.environments
     except NylError:
         return None  # `validate --at` succeeds without a valid working tree
-    deployed = rules.deployed_by(_run_branch(release_branches, process), environments, release_branches)
+    deployed = rules.deployed_by(_job_release_branch(release_branches, process), environments, release_branches)
     return [name for name in names if name in deployed or name not in environments]
-
-
-def check_route(inputs: ActionInputs, process: Surroundings) -> None:
-    """Raise NYL-ACTION-INPUT unless the skipped environments exist, and this run can deploy the required one."""
-    try:
-        environments = open_workspace(process).worktree.environments
-    except NylError:
-        return  # the command reports it
-    branch = _run_branch(inputs.release_branches, process)
-    rules.check_selection(
-        environments, inputs.skip_environments, inputs.require_environment, branch, inputs.release_branches
-    )
 
 
 def project_stages(lines: Sequence[str], names: Collection[str], process: Surroundings) -> list[list[str]]:
@@ -76,9 +64,10 @@ def project_stages(lines: Sequence[str], names: Collection[str], process: Surrou
     limit = min(limits, default=len(stages))
     if len(stages) <= limit:
         return stages
+
     # A new remote state must not fail the workflow, so it orders its environments only if there is a stage to spare.
-    required = environment_producers(workspace, infers=False)
-    accepted = rules.producers_within(limit, lines, environments, required, producers)
+    declared = environment_producers(workspace, infers=False)
+    accepted = rules.producers_within(limit, lines, environments, declared, with_inferred=producers)
     for name in sorted(producers):
         if omitted := sorted(producers[name] - accepted[name]):
             text = (
@@ -97,92 +86,48 @@ def environment_producers(workspace: Workspace, *, infers: bool = True) -> Mappi
     return check.dependencies()
 
 
-def wait_for_runs(
-    environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
-) -> bool:
-    """Wait until no run holds the environment's lease. Raises NYL-LEASE-HELD after `limit`, and state errors.
-
-    Returns whether the environment has a state, or the traces of a lost one. `if_newest` extends the limit while the
-    job's commit is the newest on its branch.
-
-    A run records its results when it ends, so a plan made before then may miss them and skip the deployment. A run that
-    starts later finds the newer commit on the branch, and stops if that commit undoes its work.
-    """
-    store = state_of(open_workspace(process), environment)
-    clock = process.clock
-    started = clock.now()
-    pause = _FIRST_PAUSE_SECONDS
-    reported = ""
-    while True:
-        try:
-            snapshot = store.read()
-        except NylError as error:
-            if error.diagnostic.code is Code.STATE_MISSING:
-                return not isinstance(error, NotInitialized)  # the plan reports it
-            raise
-        lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
-        if lease.status is not LeaseAvailability.HELD or lease.holder is None:
-            return True
-        run = one_line(f"run {lease.holder.run} ({lease.holder.operation}) by {lease.holder.runner}")
-        waited = clock.now() - started
-        if waited >= limit:
-            # The branch is read each time, because a newer commit can arrive during the longer wait.
-            is_older = if_newest is not None and _branch_moved(process)
-            if is_older or waited >= (if_newest or limit):
-                message = (
-                    f"{environment} is busy: {run} is still in progress after a wait of {format_duration(waited)}."
-                )
-                fix = _fix_after_waiting(environment, lease.holder.run, is_older=is_older)
-                raise NylError(Code.LEASE_HELD, message, fix, environment=environment)
-        if run != reported:
-            write_out(f"Waiting for {run} in {environment}.\n")
-        clock.sleep(pause)
-        pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
-        reported = run
+def earlier_environments(
+    workspace: Workspace, environment: str, branch: str | None, process: Surroundings
+) -> list[str]:
+    """Return the environments that a release branch, or for None the default branch, deploys before this one."""
+    return rules.earlier_environments(environment, _stages_around(workspace, environment, branch, process))
 
 
-def _fix_after_waiting(environment: str, run: str, *, is_older: bool) -> Sentence:
-    if is_older:
-        # The newer commit may start no workflow, as with `[skip ci]`, or fail in an earlier stage.
-        return Sentence(
-            "wait for the branch's newer commit, which includes this change; if that is not deployed, re-run this job"
-        )
-    return Sentence(
-        "re-run this job after that run has finished; if its runner is gone, first run ",
-        command("lease break", environment, run=run, reason=REASON),
+def later_environments(workspace: Workspace, environment: str, process: Surroundings) -> list[str]:
+    """Return the environments that this run's branch deploys after this one."""
+    branch = _job_release_branch(_release_branches(workspace), process)
+    return rules.environments_after(environment, _stages_around(workspace, environment, branch, process))
+
+
+def other_later_pipelines(inputs: ActionInputs, process: Surroundings) -> list[str]:
+    """Return the pipelines of the run's later stages, other than that of the step's environment."""
+    if not inputs.run_stages:
+        return []
+    [environment] = inputs.environments
+    pipeline_of = environment_pipelines(open_workspace(process).worktree)
+    later = rules.environments_after(environment, inputs.run_stages)
+    later_pipelines = {pipeline_of[name] for name in later if name in pipeline_of}
+    return sorted(later_pipelines - {pipeline_of.get(environment)})
+
+
+def check_route(inputs: ActionInputs, process: Surroundings) -> None:
+    """Raise NYL-ACTION-INPUT unless the skipped environments exist, and this run can deploy the required one."""
+    try:
+        environments = open_workspace(process).worktree.environments
+    except NylError:
+        return  # the command reports it
+    branch = _job_release_branch(inputs.release_branches, process)
+    rules.check_selection(
+        environments, inputs.skip_environments, inputs.require_environment, branch, inputs.release_branches
     )
 
 
-def superseded_reason(
-    operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
-) -> str | None:
-    """Return why the command left its work to a newer commit's run, or None if it did not or also failed.
-
-    A plan that is superseded only in part is still applied, so that frequent merges cannot prevent deployments.
-    """
-    errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
-    if exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors):
-        causes = errors
-    elif exit is Exit.WAITING and operation is Operation.RECONCILE and not errors:
-        causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
-    else:
-        return None
-    return causes[0].message if causes and _branch_moved(process) else None
-
-
-def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
-    """Return why a job must not deploy an environment with `source.revision`, if the job's branch has moved.
-
-    An environment that follows this branch runs from its tip, which has not passed the earlier stages of this run. Any
-    other revision may have been reverted, and the revert's run then starts no job.
-    """
-    with suppress(NylError):  # the command reports it
-        context = ActionsContext.from_environ(process.environ)
-        if context and (names := _following_environments(inputs, context, process)) and _branch_moved(process):
-            return f"{enumerated(names)} would run from the tip of {context.ref.removeprefix(_BRANCHES)}."
-        if context and (names := _replaced_revisions(inputs, context, process)):
-            return f"{context.ref.removeprefix(_BRANCHES)} has changed `spec.source` of {enumerated(names)}."
-    return None
+def checked_branch(workspace: Workspace, environment: str, process: Surroundings) -> str | None:
+    """Return the run's release branch, if any. Raises NYL-ACTION-INPUT if another branch deploys the environment."""
+    branches = _release_branches(workspace)
+    branch = _job_release_branch(branches, process)
+    rules.check_selection(workspace.worktree.environments, (), environment, branch, branches)
+    return branch
 
 
 def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
@@ -190,13 +135,14 @@ def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
     context = ActionsContext.from_environ(process.environ)
     if context is None or not context.default_branch or context.ref == _BRANCHES + context.default_branch:
         return
-    if not (names := _following_environments(inputs, context, process)):
+    following = _environments_following_branch(inputs, context, process)
+    if not following:
         return
     workspace = open_workspace(process)
     branch = context.ref.removeprefix(_BRANCHES)
     for tip in SourceRemote(workspace).tips(_BRANCHES + context.default_branch).values():
         for declared in workspace.environments_at(tip):
-            if declared.name in names and declared.source.followed_name != branch:
+            if declared.name in following and declared.source.followed_name != branch:
                 raise NylError(
                     Code.ACTION_INPUT,
                     f"Cannot deploy {declared.name} from {branch}: on {context.default_branch}, it has another source.",
@@ -219,27 +165,99 @@ def check_earlier_stages(environment: str, unit: str, process: Surroundings) -> 
         rules.check_passed(environment, unit, report, branch)
 
 
-def earlier_environments(
-    workspace: Workspace, environment: str, branch: str | None, process: Surroundings
-) -> list[str]:
-    """Return the environments that a release branch, or for None the default branch, deploys before this one."""
-    return rules.earlier_environments(environment, _stages_around(workspace, environment, branch, process))
+def wait_for_runs(
+    environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
+) -> bool:
+    """Wait until no run holds the environment's lease. Raises NYL-LEASE-HELD after `limit`, and state errors.
+
+    Returns whether the environment has a state, or the traces of a lost one. `if_newest` extends the limit while the
+    job's commit is the newest on its branch.
+
+    A run records its results when it ends, so a plan made before then may miss them and skip the deployment. A run that
+    starts later finds the newer commit on the branch, and stops if that commit undoes its work.
+    """
+    store = state_of(open_workspace(process), environment)
+    clock = process.clock
+    started = clock.now()
+    longest_wait = if_newest or limit
+    pause = _FIRST_PAUSE_SECONDS
+    announced_run = ""
+    while True:
+        try:
+            snapshot = store.read()
+        except NylError as error:
+            if error.diagnostic.code is Code.STATE_MISSING:
+                return not isinstance(error, NotInitialized)  # the plan reports it
+            raise
+        lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
+        if lease.status is not LeaseAvailability.HELD or lease.holder is None:
+            return True
+        run = one_line(f"run {lease.holder.run} ({lease.holder.operation}) by {lease.holder.runner}")
+        waited = clock.now() - started
+        if waited >= limit:
+            # The branch is read each time, because a newer commit can arrive during the longer wait.
+            has_newer_commit = if_newest is not None and _branch_moved(process)
+            if has_newer_commit or waited >= longest_wait:
+                message = (
+                    f"{environment} is busy: {run} is still in progress after a wait of {format_duration(waited)}."
+                )
+                fix = _fix_after_waiting(environment, lease.holder.run, has_newer_commit=has_newer_commit)
+                raise NylError(Code.LEASE_HELD, message, fix, environment=environment)
+        if run != announced_run:
+            write_out(f"Waiting for {run} in {environment}.\n")
+        clock.sleep(pause)
+        pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
+        announced_run = run
 
 
-def later_environments(workspace: Workspace, environment: str, process: Surroundings) -> list[str]:
-    """Return the environments that this run's branch deploys after this one."""
-    branch = _run_branch(_release_branches(workspace), process)
-    return rules.environments_after(environment, _stages_around(workspace, environment, branch, process))
+def _fix_after_waiting(environment: str, run: str, *, has_newer_commit: bool) -> Sentence:
+    if has_newer_commit:
+        # The newer commit may start no workflow, as with `[skip ci]`, or fail in an earlier stage.
+        return Sentence(
+            "wait for the branch's newer commit, which includes this change; if that is not deployed, re-run this job"
+        )
+    return Sentence(
+        "re-run this job after that run has finished; if its runner is gone, first run ",
+        command("lease break", environment, run=run, reason=REASON),
+    )
 
 
-def other_later_pipelines(inputs: ActionInputs, process: Surroundings) -> list[str]:
-    """Return the pipelines of the run's later stages, other than that of the step's environment."""
-    if not inputs.run_stages:
-        return []
-    [environment] = inputs.environments
-    pipelines = environment_pipelines(open_workspace(process).worktree)
-    later = {pipelines[name] for name in rules.environments_after(environment, inputs.run_stages) if name in pipelines}
-    return sorted(later - {pipelines.get(environment)})
+def superseded_reason(
+    operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
+) -> str | None:
+    """Return why the command left its work to a newer commit's run, or None if it did not or also failed.
+
+    A plan that is superseded only in part is still applied, so that frequent merges cannot prevent deployments.
+    """
+    errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
+    is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
+    may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
+    if is_superseded:
+        causes = errors
+    elif may_be_superseded_in_part:
+        causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
+    else:
+        return None
+    return causes[0].message if causes and _branch_moved(process) else None
+
+
+def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
+    """Return why a job must not deploy an environment with `source.revision`, if the job's branch has moved.
+
+    An environment that follows this branch runs from its tip, which has not passed the earlier stages of this run. Any
+    other revision may have been reverted, and the revert's run then starts no job.
+    """
+    with suppress(NylError):  # the command reports it
+        context = ActionsContext.from_environ(process.environ)
+        if context is None:
+            return None
+        branch = context.ref.removeprefix(_BRANCHES)
+        following = _environments_following_branch(inputs, context, process)
+        if following and _branch_moved(process):
+            return f"{enumerated(following)} would run from the tip of {branch}."
+        if changed := _environments_with_new_source(inputs, context, process):
+            return f"{branch} has changed `spec.source` of {enumerated(changed)}."
+    return None
 
 
 def _stages_around(
@@ -255,19 +273,11 @@ def _stages_around(
     return project_stages(project.config.github.stages, staged, process)
 
 
-def checked_branch(workspace: Workspace, environment: str, process: Surroundings) -> str | None:
-    """Return the run's release branch, if any. Raises NYL-ACTION-INPUT if another branch deploys the environment."""
-    branches = _release_branches(workspace)
-    branch = _run_branch(branches, process)
-    rules.check_selection(workspace.worktree.environments, (), environment, branch, branches)
-    return branch
-
-
 def _release_branches(workspace: Workspace) -> Collection[str]:
     return generation_options(github_files(workspace.root)).release_branches
 
 
-def _following_environments(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
+def _environments_following_branch(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
     """Return the step's environments whose `source.revision` is the run's branch."""
     try:
         environments = open_workspace(process).worktree.environments
@@ -281,19 +291,19 @@ def _following_environments(inputs: ActionInputs, context: ActionsContext, proce
     ]
 
 
-def _replaced_revisions(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
+def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
     """Return the step's environments whose `source.revision` the branch's tip has replaced. The engine checks pins."""
     workspace = open_workspace(process)
     sources = {name: each.source for name, each in workspace.worktree.declared.items() if name in inputs.environments}
-    revisions = {name: source for name, source in sources.items() if source.revision and not source.commit}
-    if not (revisions and context.ref.startswith(_BRANCHES)):
+    revision_sources = {name: source for name, source in sources.items() if source.revision and not source.commit}
+    if not revision_sources or not context.ref.startswith(_BRANCHES):
         return []
     tips = SourceRemote(workspace).tips(context.ref).values()
-    newer = (each for tip in tips if tip != context.sha for each in workspace.environments_at(tip))
-    return [each.name for each in newer if each.name in revisions and each.source != revisions[each.name]]
+    at_new_tip = (each for tip in tips if tip != context.sha for each in workspace.environments_at(tip))
+    return [each.name for each in at_new_tip if each.name in revision_sources and each.source != sources[each.name]]
 
 
-def _run_branch(release_branches: Collection[str], process: Surroundings) -> str | None:
+def _job_release_branch(release_branches: Collection[str], process: Surroundings) -> str | None:
     """Return the release branch that this run deploys or plans for, or None for any other branch."""
     context = ActionsContext.from_environ(process.environ) if release_branches else None
     return context.branch if context and context.branch in release_branches else None
@@ -303,7 +313,8 @@ def _branch_moved(process: Surroundings) -> bool:
     """After a force push, the tip itself can be older than the deployed commit, and no newer run follows."""
     with suppress(NylError):
         if context := ActionsContext.from_environ(process.environ):
-            return own_remote(open_workspace(process)).list(context.ref).get(context.ref, context.sha) != context.sha
+            tips = own_remote(open_workspace(process)).list(context.ref)
+            return context.ref in tips and tips[context.ref] != context.sha
     return False
 
 
