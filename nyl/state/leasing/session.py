@@ -26,7 +26,7 @@ from nyl.state.storage.writer import Committer
 
 _TRIES = 5
 """Push attempts while this run's refs keep moving."""
-_LANDINGS = 40
+_TRANSITION_TRIES = 40
 """Transition attempts on a contended shared ref; about a minute, including pauses."""
 
 
@@ -45,14 +45,14 @@ class Session:
         snapshot: StateSnapshot,
         owner: StateOwner | None = None,
     ) -> None:
-        self._owner = owner
+        self._project = owner
         self.snapshot = snapshot
         """The state to base decisions on. `commit` refreshes it before raising StateMoved."""
         self._access = access
         self._request = request
         self._grant = grant
-        self._own = OwnRefs(access, request, grant, snapshot)
-        self._ending = LeaseRelease(access, self._own, grant)
+        self._own_refs = OwnRefs(access, request, grant, snapshot)
+        self._lease_release = LeaseRelease(access, self._own_refs, grant)
         self._outage = Outage(access, request.retry_timeout, request.given_up)
         self.saved: SavedCopy | None = None
         """The local copy of the run, while the remote lacks its results or has not released its lease."""
@@ -60,17 +60,17 @@ class Session:
     @property
     def run(self) -> RunRecord:
         """The run record as last pushed."""
-        return self._own.position.run
+        return self._own_refs.position.run
 
     @property
     def lease(self) -> Lease:
         """The lease as last pushed. A run must not start units after its deadline."""
-        return self._own.position.lease
+        return self._own_refs.position.lease
 
     @property
     def unrecorded(self) -> frozenset[str]:
         """The units whose results have not been pushed."""
-        return frozenset(self._own.pending)
+        return frozenset(self._own_refs.pending)
 
     def checkpoint(self, batch: Batch) -> Mapping[str, Hold]:
         """Record results and starts in one push, and return all holds sent to this run.
@@ -78,13 +78,13 @@ class Session:
         Held units in `batch.starting` get no start record and must not be started. Takes one round trip unless new
         holds have arrived. Raises NYL-LEASE-LOST after saving the results, NYL-PUSH-REFUSED and NYL-REMOTE-UNAVAILABLE.
         """
-        own = self._own
+        own_refs = self._own_refs
         clock = self._access.clock
         outage = self._outage
-        own.pending.update(batch.checkpoints)
-        own.unstarted |= batch.withdrawn.union(batch.starting)
+        own_refs.pending.update(batch.checkpoints)
+        own_refs.unstarted |= batch.withdrawn.union(batch.starting)
         if outage.error is not None:
-            self._save(RunState.RUNNING)
+            self._save_locally(RunState.RUNNING)
             if self._request.given_up():  # CI kills a cancelled job within seconds; `cancel` pushes once more
                 raise outage.error
         began = clock.monotonic()
@@ -95,38 +95,39 @@ class Session:
             try:
                 self._push_batch(replace(batch, deadline=batch.deadline and batch.deadline + delay))
             except (NylError, OSError):
-                self._save_once()
+                self._save_first_copy()
                 raise
 
         def save_later_results() -> None:
             if later := batch.later():
-                own.pending.update(later)
-                self._save(RunState.RUNNING)
+                own_refs.pending.update(later)
+                self._save_locally(RunState.RUNNING)
 
-        outage.retry(push, rejections=bool(own.pending), idle=save_later_results)
+        outage.retry(push, rejections=bool(own_refs.pending), idle=save_later_results)
         self._end_outage()
-        return dict(own.holds)
+        return dict(own_refs.holds)
 
     def _push_batch(self, batch: Batch) -> None:
-        own = self._own
+        own_refs = self._own_refs
         refusals = 0
         for _ in range(_TRIES):
-            starting = {unit: document for unit, document in batch.starting.items() if unit not in own.holds}
+            starting = {unit: document for unit, document in batch.starting.items() if unit not in own_refs.holds}
+            held = batch.starting.keys() - starting.keys()
             # An attempt whose response was lost may have recorded the start of a unit that is now held.
-            held = (batch.starting.keys() - starting.keys()) & own.position.run.executing.keys()
-            position, result = own.push_batch(replace(batch, starting=starting, withdrawn=batch.withdrawn | held))
-            if own.proves(result):
-                own.adopt(position)
+            withdrawn = batch.withdrawn | (held & own_refs.position.run.executing.keys())
+            position, result = own_refs.push_batch(replace(batch, starting=starting, withdrawn=withdrawn))
+            if own_refs.proves(result):
+                own_refs.adopt(position)
                 return
             if not result.answered:
-                self._save_once()
+                self._save_first_copy()
             tips = self._access.look()
-            moved = own.catch_up(tips)
+            own_refs_moved = own_refs.catch_up(tips)
             # The push succeeded, although its response did not show that.
             if tips.lease == position.lease_commit:
-                own.adopt(own.position)
+                own_refs.adopt(own_refs.position)
                 return
-            refusals = 0 if moved else refusals + 1
+            refusals = 0 if own_refs_moved else refusals + 1
             check_refusals(self._access, refusals, result)
         raise contended(self._access.refs, _TRIES)
 
@@ -140,16 +141,16 @@ class Session:
         NYL-LEASE-LOST; NYL-STATE-DIVERGED; NYL-STATE-CONTENDED; and NYL-PUSH-REFUSED after finishing the run and
         releasing the lease.
         """
-        self._own.pending.update(results or {})
-        landing = TransitionPush(
-            self._access, self._own.committer, self._with_owner(transition), self.snapshot, archive
+        self._own_refs.pending.update(results or {})
+        transition_push = TransitionPush(
+            self._access, self._own_refs.committer, self._with_project(transition), self.snapshot, archive
         )
-        before = self._ending.consumed
-        self._ending.consumed = before | self._consumed(transition.consumes)
+        earlier_deletions = self._lease_release.consumed
+        self._lease_release.consumed = earlier_deletions | self._refs_to_delete(transition.consumes)
         try:
-            return self._land(landing, self._push_landing)
+            return self._write_transition(transition_push, self._push_for_commit)
         except StateMoved:
-            self._ending.consumed = before
+            self._lease_release.consumed = earlier_deletions
             raise
 
     def amend(self, transition: Transition, archive: tuple[str, ...] = ()) -> None:
@@ -157,11 +158,12 @@ class Session:
 
         Raises the errors of `commit`.
         """
-        landing = TransitionPush(self._access, self._own.committer, transition, self.snapshot, archive)
-        self._land(landing, self._push_amendment)
-        self._ending.landed = False
+        transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
+        self._write_transition(transition_push, self._push_for_amend)
+        self._lease_release.landed = False
         tips = self._grant.tips
-        self.snapshot = self._read_snapshot(replace(tips, commits={**tips.commits, **landing.tips}))
+        new_tips = replace(tips, commits={**tips.commits, **transition_push.tips})
+        self.snapshot = self._read_snapshot(new_tips)
 
     def conclude(self, transition: Transition, archive: tuple[str, ...] = ()) -> Landed:
         """Write the transition, unless it is empty, and release the lease in the same push.
@@ -170,11 +172,11 @@ class Session:
         """
         if transition.empty:
             self.release(transition.consumes)
-            return Landed(None, None)
-        landing = TransitionPush(self._access, self._own.committer, transition, self.snapshot, archive)
-        self._ending.consumed = self._consumed(transition.consumes)
-        landed = self._land(landing, self._push_conclusion)
-        self._ending.done = True
+            return Landed(desired=None, observed=None)
+        transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
+        self._lease_release.consumed = self._refs_to_delete(transition.consumes)
+        landed = self._write_transition(transition_push, self._push_for_conclude)
+        self._lease_release.done = True
         return landed
 
     def release(self, consumes: Consumption | None = None) -> Released:
@@ -184,20 +186,22 @@ class Session:
         Late holds refresh `snapshot`; see `Released`. Raises NYL-LEASE-LOST, NYL-REMOTE-UNAVAILABLE or
         NYL-PUSH-REFUSED, except after a transition, when the next operation cleans up instead.
         """
-        ending = self._ending
-        if ending.done:
+        lease_release = self._lease_release
+        if lease_release.done:
             return Released()
-        if not ending.landed and not self.lease.taken_over:
-            ending.consumed = self._consumed(consumes or Consumption())
-        leave = partial(ending.leave, self._request.handover)
+        wrote_transition = lease_release.landed
+        has_unrecorded_break = bool(self.lease.taken_over)
+        if not wrote_transition and not has_unrecorded_break:
+            lease_release.consumed = self._refs_to_delete(consumes or Consumption())
+        push_release = partial(lease_release.leave, self._request.handover)
         try:
-            released = raising_disk_errors(leave) if ending.landed else self._outage.retry(leave)
+            released = raising_disk_errors(push_release) if wrote_transition else self._outage.retry(push_release)
             self._outage.end()
             if not released.ended:
                 self.snapshot = self._read_snapshot(self._access.look())
             return released
         except NylError as error:
-            if not ending.landed:
+            if not wrote_transition:
                 raise
             return Released(error=error)
 
@@ -207,31 +211,34 @@ class Session:
         Holds and started units without a result remain for the next run. A run that recorded nothing leaves no refs.
         Raises NYL-LEASE-LOST after saving the results. If the push fails, the run is `saved` locally.
         """
-        own = self._own
-        ending = self._ending
-        own.pending.update(batch.checkpoints if batch else {})
-        if ending.done:
+        own_refs = self._own_refs
+        lease_release = self._lease_release
+        own_refs.pending.update(batch.checkpoints if batch else {})
+        if lease_release.done:
             return Released()
-        if ending.landed:
-            return ending.abandon()
-        ending.consumed = Consumed()
+        if lease_release.landed:
+            return lease_release.abandon()
+        lease_release.consumed = Consumed()
         if self._outage.error is not None:  # the process may be killed while it waits for the remote
-            self._save(RunState.FINISHED)
+            self._save_locally(RunState.FINISHED)
         try:
             released = raising_disk_errors(self._release_without_transition)
         except NylError as error:
-            if error.diagnostic.code is Code.LEASE_LOST and not own.pending:
+            if error.diagnostic.code is Code.LEASE_LOST and not own_refs.pending:
                 self._end_outage()
             else:
-                self._save(RunState.FINISHED)
+                self._save_locally(RunState.FINISHED)
             raise
         self._end_outage()
         return released
 
     def _release_without_transition(self) -> Released:
-        if not (self._own.recorded or self._own.holds) and self._ending.leave().ended:
-            return Released()
-        return self._ending.finish()
+        needs_import = self._own_refs.recorded or bool(self._own_refs.holds)
+        if not needs_import:
+            released = self._lease_release.leave()
+            if released.ended:
+                return Released()
+        return self._lease_release.finish()
 
     def abandon(self) -> None:
         """Cancel and ignore failures, so that the caller can report its original error."""
@@ -240,16 +247,16 @@ class Session:
         except NylError:
             return
 
-    def _save(self, state: RunState) -> None:
+    def _save_locally(self, state: RunState) -> None:
         copies = self._request.saved_runs
         if copies is not None:
-            saved = SavedRun(self._own.contents(state), self.snapshot.record.initialized_at, self._access.is_local)
-            self.saved = copies.save(saved, self._own.committer, self.saved)
+            saved = SavedRun(self._own_refs.contents(state), self.snapshot.record.initialized_at, self._access.is_local)
+            self.saved = copies.save(saved, self._own_refs.committer, self.saved)
 
-    def _save_once(self) -> None:
+    def _save_first_copy(self) -> None:
         """Save new results before the first retry, in case the process is killed."""
-        if self.saved is None and self._own.pending:
-            self._save(RunState.RUNNING)
+        if self.saved is None and self._own_refs.pending:
+            self._save_locally(RunState.RUNNING)
 
     def _end_outage(self) -> None:
         self._outage.end()
@@ -258,103 +265,104 @@ class Session:
         if saved is not None and self._request.saved_runs is not None:
             self._request.saved_runs.discard(self._request.run, saved.files)
 
-    def _with_owner(self, transition: Transition) -> Transition:
+    def _with_project(self, transition: Transition) -> Transition:
         """Update the recorded project together with the source commit, to avoid a separate commit."""
         record = transition.record or self.snapshot.record
-        if self._owner is None or transition.environment is None or self._owner.is_recorded(record):
+        if self._project is None or transition.environment is None or self._project.is_recorded(record):
             return transition
-        return replace(transition, record=replace(record, project=self._owner.record()))
+        return replace(transition, record=replace(record, project=self._project.record()))
 
-    def _land(self, landing: TransitionPush, push: "_Push") -> Landed:
+    def _write_transition(self, transition_push: TransitionPush, push_once: "_PushOnce") -> Landed:
         try:
-            landed = self._outage.retry(partial(self._push_transition, landing, push))
+            landed = self._outage.retry(partial(self._push_and_rebase, transition_push, push_once))
         except NylError as error:
             if error.diagnostic.code is Code.PUSH_REFUSED:
                 self.abandon()
             raise
         self._end_outage()
-        self._access.on_snapshot(landing.transition.desired_state(self.snapshot))
+        self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))
         return landed
 
-    def _push_transition(self, landing: TransitionPush, push: "_Push") -> Landed:
+    def _push_and_rebase(self, transition_push: TransitionPush, push_once: "_PushOnce") -> Landed:
         """Push the transition, rebasing it when other writers move a shared ref."""
         tips = self._grant.tips
         refusals = 0
-        for _ in attempts(self._access.clock.sleep, _LANDINGS):
-            position, result = push(landing, tips)
-            if self._own.proves(result):
-                return self._finish_landing(landing, position)
+        for _ in attempts(self._access.clock.sleep, _TRANSITION_TRIES):
+            position, result = push_once(transition_push, tips)
+            if self._own_refs.proves(result):
+                return self._note_transition(transition_push, position)
             tips = self._outage.retry(self._access.look)  # never push again before the outcome is known
-            if landing.reached(tips):
-                return self._finish_landing(landing, position)
-            caught_up = self._own.catch_up(tips)
-            refusals = 0 if self._follow(landing, tips) or caught_up else refusals + 1
+            if transition_push.reached(tips):
+                return self._note_transition(transition_push, position)
+            own_refs_moved = self._own_refs.catch_up(tips)
+            state_refs_moved = self._rebase(transition_push, tips)
+            refusals = 0 if state_refs_moved or own_refs_moved else refusals + 1
             check_refusals(self._access, refusals, result)
-        raise contended(self._access.refs, _LANDINGS)
+        raise contended(self._access.refs, _TRANSITION_TRIES)
 
-    def _push_landing(self, landing: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        own = self._own
-        before = self._own.position
-        consumed = self._ending.consumed
+    def _push_for_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        consumed = self._lease_release.consumed
         # The lease moves in the same atomic push as the state, so a run that has lost it cannot write. It lists the
         # imported runs, so that they are not imported again if this run dies before deleting their refs.
         lease = replace(
-            successor(before.lease, LeaseState.LANDED),
+            successor(self.lease, LeaseState.LANDED),
             taken_over=(),
             consumed=consumed.runs,
             retired=tuple(sorted(consumed.retired)),
-            received={**consumed.signals, **own.received},
+            received={**consumed.signals, **self._own_refs.received},
         )
-        return self._push_with_lease(landing, lease, "results")
+        return self._push_with_lease(transition_push, lease, "results")
 
-    def _push_amendment(self, landing: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        return self._push_with_lease(landing, self.lease, "amendment")
+    def _push_for_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        return self._push_with_lease(transition_push, self.lease, "amendment")
 
-    def _push_with_lease(self, landing: TransitionPush, lease: Lease, what: str) -> tuple[Position, PushResult]:
-        own = self._own
-        before = self._own.position
-        (lease_commit,) = landing.write(own.committer.lease(lease, (before.lease_commit,)))
+    def _push_with_lease(
+        self, transition_push: TransitionPush, lease: Lease, label: str
+    ) -> tuple[Position, PushResult]:
+        own_refs = self._own_refs
+        before = own_refs.position
+        (lease_commit,) = transition_push.write(own_refs.committer.lease(lease, (before.lease_commit,)))
         position = replace(before, lease=lease, lease_commit=lease_commit)
-        own.attempt(position)
+        own_refs.attempt(position)
         lease_update = RefUpdate(self._access.refs.lease, lease_commit, before.lease_commit)
-        return position, self._access.push([*landing.updates(), lease_update], what)
+        return position, self._access.push([*transition_push.updates(), lease_update], label)
 
-    def _push_conclusion(self, landing: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        landing.write()
-        at = self._own.position
+    def _push_for_conclude(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        transition_push.write()
+        position = self._own_refs.position
         refs = self._access.refs
-        releases = [RefUpdate(refs.lease, None, at.lease_commit)]
-        if at.run_commit is not None:
-            releases.append(RefUpdate(refs.run(at.run.run), None, at.run_commit))
-        updates = [*landing.updates(), *releases, *self._ending.consumed.updates(tips)]
-        return at, self._access.push(updates, "conclusion")
+        own_deletions = [RefUpdate(refs.lease, None, position.lease_commit)]
+        if position.run_commit is not None:
+            own_deletions.append(RefUpdate(refs.run(position.run.run), None, position.run_commit))
+        updates = [*transition_push.updates(), *own_deletions, *self._lease_release.consumed.updates(tips)]
+        return position, self._access.push(updates, "conclusion")
 
-    def _finish_landing(self, landing: TransitionPush, position: Position) -> Landed:
-        self._own.adopt(position, recorded=False)
-        self._ending.landed = True
-        self._ending.reported = dict(self._own.holds)
-        self._access.seen.remember(landing.tips)
-        landing.remember()
-        return landing.landed
+    def _note_transition(self, transition_push: TransitionPush, position: Position) -> Landed:
+        self._own_refs.adopt(position, recorded=False)
+        self._lease_release.landed = True
+        self._lease_release.reported = dict(self._own_refs.holds)
+        self._access.seen.remember(transition_push.tips)
+        transition_push.remember()
+        return transition_push.landed
 
-    def _consumed(self, consumption: Consumption) -> Consumed:
+    def _refs_to_delete(self, consumption: Consumption) -> Consumed:
         """Return the refs to delete. Only an importer consumes the holds of runs that left nothing else."""
         grant = self._grant if self._request.imports else replace(self._grant, holds={})
         return Consumed.of(grant, consumption)
 
-    def _follow(self, landing: TransitionPush, tips: RefTips) -> bool:
+    def _rebase(self, transition_push: TransitionPush, tips: RefTips) -> bool:
         try:
-            return landing.follow(tips)
+            return transition_push.follow(tips)
         except StateMoved:
             self.snapshot = self._read_snapshot(tips)
             raise
 
     def _read_snapshot(self, tips: RefTips) -> StateSnapshot:
         """Read the current state, keeping the dead runs found when the lease was taken."""
-        return snapshot_of(self._access, replace(self._grant, position=self._own.position), tips)
+        return snapshot_of(self._access, replace(self._grant, position=self._own_refs.position), tips)
 
 
-_Push = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
+_PushOnce = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
 
 
 def open_session(
@@ -376,13 +384,14 @@ def open_session(
 @renamed(sighting="tips")
 def snapshot_of(access: StateAccess, grant: Grant, tips: RefTips) -> StateSnapshot:
     """Return the fetched state with the holder's lease, dead runs and holds."""
-    own_run = grant.position.run.run if grant.replaced is None else None
+    run_id = grant.position.run.run
+    found_lease_free = grant.replaced is None
     snapshot = replace(
-        access.state(tips, own_run),
+        access.state(tips, own_run=run_id if found_lease_free else None),
         lease=grant.position.lease,
         lease_commit=grant.position.lease_commit,
         runs=grant.runs,
-        holds=access.holds(tips, grant.position.run.run),
+        holds=access.holds(tips, run_id),
         dead_holds=merge_holds(grant.holds),
     )
     access.on_snapshot(snapshot)

@@ -15,7 +15,7 @@ from nyl.core.ids import new_nonce
 from nyl.core.sentences import Sentence, command
 from nyl.core.structs import replace
 from nyl.git.config import Identity
-from nyl.git.updates import RefStatus, RefUpdate
+from nyl.git.updates import PushResult, RefStatus, RefUpdate
 from nyl.state.leasing.acquire import RunRequest, take
 from nyl.state.leasing.grants import Grant, withdraw_quietly
 from nyl.state.model.coordination import Break, Lease, LeaseState, RunRecord, RunState, Signal
@@ -56,8 +56,8 @@ def break_lease(
     check(tips)
     for _ in range(_BREAK_TRIES):
         now = access.clock.now()
-        commit = tips.lease
-        lease = access.coordination.lease(commit) if commit else None
+        lease_commit = tips.lease
+        lease = access.coordination.lease(lease_commit) if lease_commit else None
         holder = _held_lease(refs, lease, access.coordination.runs(tips, {}), now)
         if holder is None:
             return None
@@ -66,15 +66,15 @@ def break_lease(
         if holder.run != run:
             raise _other_holder_error(refs, run, holder)
         broken = _mark_broken(holder, lease, Break(holder.run, str(identity), now, reason))
-        spec = Committer(identity, now).lease(broken, (commit,) if commit else ())
+        spec = Committer(identity, now).lease(broken, (lease_commit,) if lease_commit else ())
         (broken_commit,) = access.writer.write([spec])
-        result = access.push([RefUpdate(refs.lease, broken_commit, commit)], "break")
-        if result.accepted and result.statuses.get(refs.lease) is RefStatus.MOVED:
+        result = access.push([RefUpdate(refs.lease, broken_commit, lease_commit)], "break")
+        if _confirms_update(result, refs.lease):
             return broken
         tips = access.look()
         if tips.lease == broken_commit:
             return broken
-        refusals = 0 if tips.lease != commit else refusals + 1
+        refusals = 0 if tips.lease != lease_commit else refusals + 1
         access.check_refusals(refusals, result)
     raise contended(refs, _BREAK_TRIES)
 
@@ -88,25 +88,21 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     """
     grant = take(access, request, wait)
     now = access.clock.now()
-    lease = grant.position.lease
     committer = Committer(request.identity, now)
-    if not lease.taken_over:
+    was_broken = bool(grant.position.lease.taken_over)
+    if not was_broken:
         withdraw_quietly(access, committer, grant.position, grant.runs)
         return ()
-    ended = _expire_runs(grant, now)
-    before = {run: ref.commit for run, ref in grant.runs.items()}
-    specs = [committer.run(record, {}, (before[run],) if run in before else ()) for run, record in ended.items()]
-    updates = [
-        RefUpdate(access.refs.run(run), commit, before.get(run))
-        for run, commit in zip(ended, access.writer.write(specs), strict=True)
-    ]
-    released = RefUpdate(access.refs.lease, None, grant.position.lease_commit)
-    if not access.push([released, *updates], "release").accepted:  # a run that is alive after all moved its ref
-        result = access.push([released], "release")
+    records = _records_after_break(grant, now)
+    run_updates = _commit_records(access, committer, records, grant.runs)
+    lease_deletion = RefUpdate(access.refs.lease, None, grant.position.lease_commit)
+    result = access.push([lease_deletion, *run_updates], "release")
+    if not result.accepted:  # a run that is alive after all moved its ref
+        result = access.push([lease_deletion], "release")
         if not result.accepted and access.look().lease == grant.position.lease_commit:
             withdraw_quietly(access, committer, grant.position, grant.runs)
             raise push_refused(access.refs, result, access.remote.description)
-    return tuple(sorted({*ended, *grant.runs}))
+    return tuple(sorted({*records, *grant.runs}))
 
 
 @renamed(sighting="tips")
@@ -116,7 +112,7 @@ def send_holds(access: StateAccess, run: str, holds: Mapping[str, Hold], identit
     `tips` is the last fetch. If the run has ended, the holds are withdrawn and the caller must record them. Takes
     two round trips. Raises NYL-PUSH-REFUSED, NYL-STATE-CONTENDED and read errors.
     """
-    sender = _Sender(access, run, holds, Committer(identity, access.clock.now()))
+    sender = _HoldSender(access, run, holds, Committer(identity, access.clock.now()))
     return sender.send(tips)
 
 
@@ -130,12 +126,12 @@ def announce(access: StateAccess, identity: Identity, transition: Transition, sn
     committer = Committer(identity, access.clock.now())
     refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
-        landing = TransitionPush(access, committer, transition, snapshot, ())
-        landing.write()
-        result = access.push(landing.updates(), "announcement")
+        transition_push = TransitionPush(access, committer, transition, snapshot, archive=())
+        transition_push.write()
+        result = access.push(transition_push.updates(), "announcement")
         tips = access.look()
-        if landing.reached(tips):
-            return landing.landed
+        if transition_push.reached(tips):
+            return transition_push.landed
         before = snapshot
         snapshot = access.state(tips)
         access.on_snapshot(snapshot)
@@ -143,6 +139,10 @@ def announce(access: StateAccess, identity: Identity, transition: Transition, sn
         refusals = 0 if moved else refusals + 1
         access.check_refusals(refusals, result)
     raise contended(access.refs, _TRIES)
+
+
+def _confirms_update(result: PushResult, ref: str) -> bool:
+    return result.accepted and result.statuses.get(ref) is RefStatus.MOVED
 
 
 def _held_lease(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Lease | None:
@@ -154,10 +154,11 @@ def _held_lease(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef]
         return lease
     if lease is not None and lease.broken is not None:
         raise _already_broken_error(refs, lease.broken)
-    live = runs.keys() - dead_runs(lease, runs, now)
-    if not live:
+    live_runs = runs.keys() - dead_runs(lease, runs, now)
+    if not live_runs:
         return None
-    record = runs[max(live)].record
+    newest_run = max(live_runs)
+    record = runs[newest_run].record
     return Lease(
         environment=refs.environment,
         run=record.run,
@@ -198,30 +199,43 @@ def _mark_broken(holder: Lease, before: Lease | None, new_break: Break) -> Lease
     return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
 
 
-def _expire_runs(grant: Grant, now: Instant) -> dict[str, RunRecord]:
+def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
     """Return the expired run records by run. The newest stores the breaks."""
-    lease = grant.position.lease
     runs = grant.runs
-    ended = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}
-    newest = max(runs, default=None)
-    record = _record_from_lease(grant, now) if newest is None else ended.get(newest, runs[newest].record)
-    return {**ended, record.run: replace(record, breaks=(*record.breaks, *lease.taken_over))}
+    records = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}
+    if runs:
+        newest_run = max(runs)
+        newest_record = records.get(newest_run, runs[newest_run].record)
+    else:
+        newest_record = _record_from_lease(grant, now)
+    breaks = (*newest_record.breaks, *grant.position.lease.taken_over)
+    return {**records, newest_record.run: replace(newest_record, breaks=breaks)}
 
 
 def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
-    held = grant.replaced or grant.position.lease
+    previous_lease = grant.replaced or grant.position.lease
+    own_record = grant.position.run
     return replace(
-        grant.position.run,
-        run=held.run,
-        operation=held.operation,
-        runner=held.runner,
+        own_record,
+        run=previous_lease.run,
+        operation=previous_lease.operation,
+        runner=previous_lease.runner,
         state=RunState.FINISHED,
-        started_at=held.taken_at,
+        started_at=previous_lease.taken_at,
         deadline=now,
     )
 
 
-class _Sender:
+def _commit_records(
+    access: StateAccess, committer: Committer, records: Mapping[str, RunRecord], runs: Mapping[str, RunRef]
+) -> list[RefUpdate]:
+    parents = {run: ref.commit for run, ref in runs.items()}
+    specs = [committer.run(record, {}, (parents[run],) if run in parents else ()) for run, record in records.items()]
+    commits = zip(records, access.writer.write(specs), strict=True)
+    return [RefUpdate(access.refs.run(run), commit, parents.get(run)) for run, commit in commits]
+
+
+class _HoldSender:
     def __init__(self, access: StateAccess, run: str, holds: Mapping[str, Hold], committer: Committer) -> None:
         self._access = access
         self._run = run
@@ -237,43 +251,43 @@ class _Sender:
             for unit, hold in self._holds.items()
         }
         for _ in attempts(self._access.clock.sleep, _TRIES):
-            if not self._is_listening(tips):
+            if not self._run_will_read(tips):
                 return False
             before = tips.at(self._ref)
             commit = self._write(files, before)
             result = self._access.push([RefUpdate(self._ref, commit, before)], "hold")
             tips = self._access.look()
-            if self._is_delivered(tips):
+            if self._ref_has_holds(tips):
                 # The run may have ended between the check and the push, and would then never read the holds.
-                return self._is_listening(tips) or not self._withdraw(tips)
-            if result.statuses.get(self._ref) is RefStatus.MOVED and result.accepted:
+                return self._run_will_read(tips) or not self._withdraw(tips)
+            if _confirms_update(result, self._ref):
                 return True  # delivered and already consumed
             refusals = 0 if tips.at(self._ref) != before else refusals + 1
             self._access.check_refusals(refusals, result)
         raise contended(self._access.refs, _TRIES)
 
-    def _is_listening(self, tips: RefTips) -> bool:
+    def _run_will_read(self, tips: RefTips) -> bool:
         """Check whether the run holds the lease, and so will read its signals ref before releasing it."""
         coordination = self._access.coordination
-        commit = tips.of_runs(RunRefKind.RUNS).get(self._run)
-        if commit is None or tips.lease is None:
+        run_commit = tips.of_runs(RunRefKind.RUNS).get(self._run)
+        if run_commit is None or tips.lease is None:
             return False
         lease = coordination.lease(tips.lease)
-        holds = lease.run == self._run and lease.state is LeaseState.HELD
-        return holds and is_live(coordination.run(self._run, commit).record, self._access.clock.now())
+        has_lease = lease.run == self._run and lease.state is LeaseState.HELD
+        return has_lease and is_live(coordination.run(self._run, run_commit).record, self._access.clock.now())
 
-    def _is_delivered(self, tips: RefTips) -> bool:
+    def _ref_has_holds(self, tips: RefTips) -> bool:
         return self._holds.items() <= self._access.holds(tips, self._run).items()
 
     def _withdraw(self, tips: RefTips) -> bool:
         """Remove the holds. Return False if they were already consumed."""
         for _ in attempts(self._access.clock.sleep, _TRIES):
             before = tips.at(self._ref)
-            if before is None or not self._is_delivered(tips):
+            if before is None or not self._ref_has_holds(tips):
                 return False
             commit = self._write({signal_hold(unit): None for unit in self._holds}, before)
             result = self._access.push([RefUpdate(self._ref, commit, before)], "hold")
-            if result.statuses.get(self._ref) is RefStatus.MOVED and result.accepted:
+            if _confirms_update(result, self._ref):
                 return True
             tips = self._access.look()
             if tips.at(self._ref) == commit:

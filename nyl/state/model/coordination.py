@@ -112,9 +112,10 @@ class Checkpoint(Struct, frozen=True):
     @property
     def is_unstarted_teardown(self) -> bool:
         """Whether a teardown failed before its destructive step, so that `observed` is unchanged."""
+        if self.work is not Work.TEARDOWN or self.effects:
+            return False
         condition = self.observed.condition
-        unchanged = condition is None or condition.work is Work.EXECUTION
-        return self.work is Work.TEARDOWN and not self.effects and unchanged
+        return condition is None or condition.work is Work.EXECUTION
 
 
 class Signal(Struct, frozen=True):
@@ -138,8 +139,9 @@ def is_foreign(run: RunRecord, location: StateLocation, record: StateRecord) -> 
     """
     if not run.location:
         return False
-    moved = (event["from"] for event in record.events if isinstance(event.get("from"), dict))
-    return _location_key(run.location) not in map(_location_key, (stored_location(location), record.location, *moved))
+    previous_locations = [event["from"] for event in record.events if isinstance(event.get("from"), dict)]
+    own_locations = (stored_location(location), record.location, *previous_locations)
+    return _location_key(run.location) not in map(_location_key, own_locations)
 
 
 def run_location(location: StateLocation, record: StateRecord) -> dict[str, str]:

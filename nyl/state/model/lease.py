@@ -67,21 +67,26 @@ def assess_lease(
 
     `signalled` are the runs with unrecorded holds. A broken lease ends every run, since the others had already lost it.
     """
-    landed = recorded_runs(lease, _commits(runs))
-    remaining = {run: ref for run, ref in runs.items() if run not in landed}
-    unimported = {run: ref for run, ref in remaining.items() if needs_import(ref) or run in signalled}
-    dead = tuple(sorted(unimported))
-    stale = tuple(sorted(runs.keys() - unimported.keys()))
+    recorded = recorded_runs(lease, _commits(runs))
+    unrecorded = {run: ref for run, ref in runs.items() if run not in recorded}
+    to_import = {run: ref for run, ref in unrecorded.items() if needs_import(ref) or run in signalled}
+    stale = tuple(sorted(runs.keys() - to_import.keys()))
+
+    def awaiting_import(status: LeaseAvailability, holder: Holder) -> LeaseAssessment:
+        return LeaseAssessment(status, holder, stale_runs=stale, dead_runs=tuple(sorted(to_import)))
+
     if lease and lease.state is LeaseState.BROKEN:
-        return LeaseAssessment(LeaseAvailability.BROKEN, _broken_holder(lease), stale, dead)
-    live = _live_holder(lease, remaining, now)
-    if live:
-        return LeaseAssessment(LeaseAvailability.HELD, live)
-    if lease and (lease.taken_over or lease.run in unimported):
-        return LeaseAssessment(_dead_status(unimported.get(lease.run)), _lease_holder(lease), stale, dead)
-    if unimported:
-        oldest = unimported[min(unimported)]
-        return LeaseAssessment(_dead_status(oldest), holder_of(oldest.record), stale, dead)
+        return awaiting_import(LeaseAvailability.BROKEN, _broken_holder(lease))
+    live_holder = _live_holder(lease, unrecorded, now)
+    if live_holder:
+        return LeaseAssessment(LeaseAvailability.HELD, live_holder)
+    if lease:
+        has_unrecorded_break = bool(lease.taken_over)
+        if has_unrecorded_break or lease.run in to_import:
+            return awaiting_import(_dead_status(to_import.get(lease.run)), _lease_holder(lease))
+    if to_import:
+        oldest = to_import[min(to_import)]
+        return awaiting_import(_dead_status(oldest), holder_of(oldest.record))
     return LeaseAssessment(LeaseAvailability.FREE, stale_runs=stale)
 
 
@@ -93,23 +98,24 @@ def recorded_runs(lease: Lease | None, runs: Mapping[str, str]) -> frozenset[str
     if lease is None or lease.state is not LeaseState.LANDED:
         return frozenset()
     # A run that lost its lease can still push results. If its ref has moved, it has more to import.
-    consumed = {run for run, commit in lease.consumed.items() if runs.get(run) == commit}
-    return frozenset(consumed | {lease.run})
+    imported = {run for run, commit in lease.consumed.items() if runs.get(run) == commit}
+    return frozenset(imported | {lease.run})
 
 
 def breaks_of(lease: Lease | None) -> tuple[Break, ...]:
     """Return a lease's unrecorded breaks, oldest first. Their runs are dead regardless of their deadlines."""
     if lease is None:
         return ()
-    own = (lease.broken,) if lease.state is LeaseState.BROKEN and lease.broken else ()
-    return (*lease.taken_over, *own)
+    latest = (lease.broken,) if lease.state is LeaseState.BROKEN and lease.broken else ()
+    return (*lease.taken_over, *latest)
 
 
 def unrecorded_breaks(lease: Lease | None, runs: Mapping[str, RunRef]) -> tuple[Break, ...]:
     """Return the unrecorded breaks on the lease and on run refs, oldest first."""
-    landed = recorded_runs(lease, _commits(runs))
-    kept = (break_ for run, ref in runs.items() if run not in landed for break_ in ref.record.breaks)
-    return tuple(sorted(dict.fromkeys((*kept, *breaks_of(lease))), key=lambda break_: break_.at))
+    recorded = recorded_runs(lease, _commits(runs))
+    on_run_refs = (break_ for run, ref in runs.items() if run not in recorded for break_ in ref.record.breaks)
+    distinct = dict.fromkeys((*on_run_refs, *breaks_of(lease)))
+    return tuple(sorted(distinct, key=lambda break_: break_.at))
 
 
 def dead_runs(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> frozenset[str]:
@@ -117,8 +123,8 @@ def dead_runs(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> 
     if lease and lease.state is LeaseState.BROKEN:
         return frozenset(runs)
     broken = {break_.run for break_ in breaks_of(lease)}
-    gone = broken | recorded_runs(lease, _commits(runs))
-    return frozenset(run for run, ref in runs.items() if run in gone or not is_live(ref.record, now))
+    ended = broken | recorded_runs(lease, _commits(runs))
+    return frozenset(run for run, ref in runs.items() if run in ended or not is_live(ref.record, now))
 
 
 def is_live(run: RunRecord, now: Instant) -> bool:
@@ -128,7 +134,8 @@ def is_live(run: RunRecord, now: Instant) -> bool:
 
 def needs_import(ref: RunRef) -> bool:
     """Check whether a run has anything to import: a start, a new incarnation, a result or a break."""
-    return bool(ref.record.executing or ref.desired or ref.checkpoints or ref.record.breaks)
+    has_started_units = bool(ref.record.executing or ref.desired)
+    return has_started_units or bool(ref.checkpoints or ref.record.breaks)
 
 
 def extend_deadline(deadline: Instant, wanted: Instant | None) -> Instant:
@@ -138,7 +145,7 @@ def extend_deadline(deadline: Instant, wanted: Instant | None) -> Instant:
 
 def successor(lease: Lease, state: LeaseState) -> Lease:
     """Return the lease in its next state."""
-    return replace(lease, state=state, executing=() if state is not LeaseState.HELD else lease.executing)
+    return replace(lease, state=state, executing=lease.executing if state is LeaseState.HELD else ())
 
 
 def restore_broken_lease(lease: Lease, holder: Holder | None, nonce: str) -> Lease:
@@ -146,19 +153,19 @@ def restore_broken_lease(lease: Lease, holder: Holder | None, nonce: str) -> Lea
 
     `holder` comes from the broken run's record, if there is one.
     """
-    *earlier, last = lease.taken_over
-    known = holder or _lease_holder(lease)
+    *earlier_breaks, last_break = lease.taken_over
+    original = holder or _lease_holder(lease)
     return replace(
         lease,
-        run=last.run,
-        operation=known.operation,
-        runner=known.runner,
-        deadline=known.deadline,
+        run=last_break.run,
+        operation=original.operation,
+        runner=original.runner,
+        deadline=original.deadline,
         nonce=nonce,
         state=LeaseState.BROKEN,
         executing=(),
-        broken=last,
-        taken_over=tuple(earlier),
+        broken=last_break,
+        taken_over=tuple(earlier_breaks),
     )
 
 
@@ -167,12 +174,12 @@ def holder_of(run: RunRecord) -> Holder:
     return Holder(run.run, run.operation, run.runner, run.deadline)
 
 
-def _live_holder(lease: Lease | None, remaining: Mapping[str, RunRef], now: Instant) -> Holder | None:
+def _live_holder(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Holder | None:
     """Return a run that may be alive, preferring the lease's."""
     if lease and lease.state is LeaseState.HELD and lease.deadline > now:
         return _lease_holder(lease)
     broken = {break_.run for break_ in breaks_of(lease)}
-    live = (ref.record for run, ref in remaining.items() if run not in broken and is_live(ref.record, now))
+    live = (ref.record for run, ref in runs.items() if run not in broken and is_live(ref.record, now))
     return next((holder_of(record) for record in live), None)
 
 
@@ -190,4 +197,5 @@ def _lease_holder(lease: Lease) -> Holder:
 
 
 def _broken_holder(lease: Lease) -> Holder:
-    return replace(_lease_holder(lease), run=lease.broken.run) if lease.broken else _lease_holder(lease)
+    holder = _lease_holder(lease)
+    return replace(holder, run=lease.broken.run) if lease.broken else holder

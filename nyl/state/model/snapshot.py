@@ -34,7 +34,7 @@ from nyl.state.model.documents import (
 from nyl.state.model.promotions import PromotionRecord
 
 _T = TypeVar("_T")
-_Cited = TypeVar("_Cited", Provenance, Producer)
+_ProducerRecord = TypeVar("_ProducerRecord", Provenance, Producer)
 
 RENAMED = "renamed"
 """The state.yaml event that records an environment's previous name."""
@@ -175,16 +175,19 @@ class Transition(Struct, frozen=True):
     @property
     def empty(self) -> bool:
         """Whether there is nothing to write."""
-        documents = self.environment or self.desired or self.observed or self.observations or self.attestations
-        return not (documents or self.promotions or self.announces or self.record or self.ends)
+        unit_documents = (self.desired, self.observed, self.observations)
+        other_documents = (self.environment, self.attestations, self.promotions, self.record)
+        changes_files = any(unit_documents) or any(other_documents) or self.ends
+        return not (changes_files or self.announces)
 
     def desired_state(self, before: StateSnapshot) -> StateSnapshot:
         """Return a state with this transition's desired documents, and without the runs that it imports."""
-        desired = {**before.desired, **self.desired}
+        with_deletions = {**before.desired, **self.desired}
+        desired = {unit: document for unit, document in with_deletions.items() if document is not None}
         return replace(
             before,
             environment_record=self.environment or before.environment_record,
-            desired={unit: document for unit, document in desired.items() if document is not None},
+            desired=desired,
             promotions={**before.promotions, **self.promotions},
             runs={run: ref for run, ref in before.runs.items() if run not in self.consumes.runs},
         )
@@ -217,15 +220,23 @@ def with_stored_names(runs: Mapping[str, RunRef], state: StateSnapshot) -> dict[
     """
     if not runs:
         return {}
-    names = {document.unit.uid: unit for unit, document in state.desired.items()}
-    matched = {}
+    names_by_uid = {document.unit.uid: unit for unit, document in state.desired.items()}
+    renamed_runs = {}
     for run, ref in runs.items():
-        cited = (producer for document in ref.desired.values() for producer in document.provenance.values())
-        uids = {producer.unit: producer.uid for producer in cited if producer.environment is None}
-        uids |= {unit: document.unit.uid for unit, document in ref.desired.items() if document.unit.uid}
-        changed = {unit: names[uid] for unit, uid in uids.items() if names.setdefault(uid, unit) != unit}
-        matched[run] = Renaming(state.environment, changed).run(ref)
-    return matched
+        new_names: dict[str, str] = {}
+        for name, uid in _uids_by_name(ref).items():
+            stored_name = names_by_uid.setdefault(uid, name)
+            if stored_name != name:
+                new_names[name] = stored_name
+        renamed_runs[run] = Renaming(state.environment, new_names).run(ref)
+    return renamed_runs
+
+
+def _uids_by_name(ref: RunRef) -> dict[str, str]:
+    producers = (producer for document in ref.desired.values() for producer in document.provenance.values())
+    uids = {producer.unit: producer.uid for producer in producers if producer.environment is None}
+    uids |= {unit: document.unit.uid for unit, document in ref.desired.items() if document.unit.uid}
+    return uids
 
 
 class Renaming(Struct, frozen=True):
@@ -284,12 +295,11 @@ class Renaming(Struct, frozen=True):
 
     def _desired(self, document: DesiredUnit) -> DesiredUnit:
         unit = self._identity(document.unit)
+        is_renamed = unit.name != document.unit.name
         return replace(
             document,
             unit=unit,
-            former_names=former_names(document, unit.name)
-            if unit.name != document.unit.name
-            else document.former_names,
+            former_names=former_names(document, unit.name) if is_renamed else document.former_names,
             spec=self._spec(document.spec, unit),
             resolved_spec=self._spec(document.resolved_spec, unit),
             provenance=self._provenance(document.provenance, unit),
@@ -312,8 +322,8 @@ class Renaming(Struct, frozen=True):
     def _provenance(self, provenance: Mapping[str, Provenance], consumer: UnitIdentity) -> dict[str, Provenance]:
         return {pointer: self._readdressed(producer, consumer) for pointer, producer in provenance.items()}
 
-    def _readdressed(self, producer: _Cited, consumer: UnitIdentity) -> _Cited:
-        unit, environment = self._producer(producer.unit, producer.environment, consumer)
+    def _readdressed(self, producer: _ProducerRecord, consumer: UnitIdentity) -> _ProducerRecord:
+        unit, environment = self._new_address(producer.unit, producer.environment, consumer)
         return replace(producer, unit=unit, environment=environment)
 
     def _spec(self, spec: Data, consumer: UnitIdentity) -> Data:
@@ -323,17 +333,19 @@ class Renaming(Struct, frozen=True):
 
     def _dependency(self, entry: Any, consumer: UnitIdentity) -> Any:
         fields = {"unit": entry} if isinstance(entry, str) else entry
-        unit, environment = self._producer(fields["unit"], fields.get("environment"), consumer)
+        unit, environment = self._new_address(fields["unit"], fields.get("environment"), consumer)
         if environment is not None:
             return {**fields, "unit": unit, "environment": environment}
         return unit if isinstance(entry, str) else {**fields, "unit": unit}
 
-    def _producer(self, unit: str, environment: str | None, consumer: UnitIdentity) -> tuple[str, str | None]:
+    def _new_address(self, unit: str, environment: str | None, consumer: UnitIdentity) -> tuple[str, str | None]:
         """Return a producer's new address. An environment of None means the consumer's."""
         if environment not in (None, self.environment):
             return unit, environment
-        target = self.environments.get(unit, self.environment)
-        return self.name(unit), None if environment is None and target == consumer.environment else target
+        new_environment = self.environments.get(unit, self.environment)
+        if environment is None and new_environment == consumer.environment:
+            return self.name(unit), None
+        return self.name(unit), new_environment
 
 
 class Evidence(Mapping[str, RunRef]):
