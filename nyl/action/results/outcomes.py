@@ -1,4 +1,16 @@
-"""Choose a step's outcome: whether it passes, waits, fails or is superseded."""
+"""Choose the outcome of one step of the GitHub Action: whether it passes, waits, fails or is superseded.
+
+For example, a job waits for its reviewer while a newer commit is deployed. That commit *supersedes* the job, so its
+reconcile fails. `skip_if_superseded` replaces the error with a notice, and the step passes.
+
+`cli/action/publishing.py` puts the result of the step's command into a `StepReport`, and then:
+
+1. Amends it with `with_stages`, `skip_if_superseded` and `with_error`. The first two also print annotations.
+2. Calls `deciding_exit`, whose result `step_exit` turns into the step's exit code.
+3. Writes the outputs, including `step_result` of the report's own `exit`.
+
+Every step loads this module, so the code for stages is imported only where it is needed.
+"""
 
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
@@ -33,23 +45,27 @@ class StepResult(StrEnum):
 
 
 class Comparison(Struct, frozen=True):
-    """A Markdown note for the top of the plan. `requests` has a separate one for each pull request, by number."""
+    """A note on whether a merge's plan `differs` from the plans that its pull requests showed."""
 
     markdown: str
     differs: bool = False
     requests: "Mapping[int, Comparison]" = {}
+    """A separate note for each pull request, by number."""
 
 
 class StepReport(Struct, frozen=True):
-    """A step's outcome, with its comment and its job summary."""
+    """A step's outcome. `markdown` is its pull request comment, and `summary` is its job summary."""
 
     exit: Exit
     report: WrittenReport
     markdown: str
     summary: str
     stages: list[list[str]] | None = None
+    """The groups of environments that deploy one after another. None unless the step is `validate`."""
     comments: bool = True
+    """Whether the outcome is worth a comment."""
     merge_environments: list[str] | None = None
+    """The environments to plan for a merge. None unless the step is `validate` and can load the working tree."""
     superseded: bool = False
     comparison: Comparison | None = None
 
@@ -82,33 +98,35 @@ def has_failed(step: StepReport) -> bool:
 
 
 def deciding_exit(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> Exit:
-    """Return the exit code that decides the step's result. A superseded step passes."""
+    """Return the report's exit code, corrected for a superseded step and for a plan that policies have denied."""
     if step.superseded:
         return Exit.OK
+    # The reconcile after this plan must still start, to record the denials and to deploy the other units.
     if _only_policies_fail_deployment_plan(inputs, step, environ):
         return Exit.WAITING
     return step.exit
 
 
 def _only_policies_fail_deployment_plan(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> bool:
-    """Return whether only denials fail a deployment's plan. Its reconcile must record them and deploy other units."""
+    """Return whether the step plans a deployment, and fails only because policies have denied changes."""
     error_codes = {problem.code for problem in step.report.diagnostics if problem.severity is Severity.ERROR}
     if error_codes != {Code.POLICY_DENIED}:
         return False
     context = ActionsContext.from_environ(environ)
     if context is None or context.event not in (PUSH, WORKFLOW_DISPATCH):
         return False
-    # It fails without a diagnostic.
+    # This option fails a plan without an error diagnostic, so the denials may not be the only cause.
     if "--fail-on-leaving" in inputs.arguments:
         return False
+    # The input `plan-only` means that no job applies the plan.
     if inputs.operation is not Operation.PLAN or inputs.plan_only:
         return False
-    # Only deployments skip superseded runs, and they may run on a release branch.
+    # Other branches can deploy too. Their plans are recognized by `skip-superseded`, which only deployments set.
     return context.ref == f"refs/heads/{context.default_branch}" or inputs.skip_superseded
 
 
 def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
-    """Add the environments that a merge deploys, and their stages."""
+    """Add `merge_environments` and `stages` to the report of `validate`. Prints a notice about skipped environments."""
     from nyl.action.plans.rotations import promotion_targets, rotated_environments
     from nyl.action.stages.stage_facts import merge_environments, project_stages
     from nyl.action.stages.stage_rules import staged_environments
@@ -121,7 +139,7 @@ def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -
         write_out(f"{workflow_command('notice', text, title='nyl')}\n")
     stages = project_stages(inputs.stages, staged, process) if inputs.stages else None
     if environments is not None:
-        # Added last, because a promoted environment is only planned, and has no stage.
+        # A pull request also plans some promoted environments. They have no stage, so they are added last.
         planned_as_if_promoted = promotion_targets(environments, process)
         with_changed_secrets = rotated_environments(process)
         environments.extend(dict.fromkeys([*planned_as_if_promoted, *with_changed_secrets]))
@@ -129,7 +147,10 @@ def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -
 
 
 def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surroundings) -> StepReport:
-    """Replace NYL-SOURCE-SUPERSEDED with a notice. A job that applied nothing leaves the pull request unchanged."""
+    """If a newer commit supersedes the step, replace NYL-SOURCE-SUPERSEDED with a notice.
+
+    A step that has deployed nothing then posts no comment, unless it must warn about other teams' environments.
+    """
     from nyl.action.stages.stage_facts import moved_branch_reason, other_later_pipelines, superseded_reason
 
     reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
@@ -143,12 +164,13 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
     text = f"A newer commit supersedes this run, and its run continues the deployment: {reason}"
     write_out(f"{workflow_command('notice', text, title=Code.SOURCE_SUPERSEDED.value)}\n")
     note = f"> [!NOTE]\n> {prose(clipped(text, _LONGEST_NOTE))}\n"
-    # The newer run has left out any other pipeline that this one was still deploying.
+    # A pipeline is one team's environments. The newer run may have left out those that this run was still deploying.
     if stopped_pipelines := other_later_pipelines(inputs, process):
         advice = _restart_advice(stopped_pipelines)
         warn(advice)
         note += f"\n> [!WARNING]\n> {advice}\n"
 
+    # A reconcile that ends waiting was superseded only in part. It may have deployed other units, so its report stays.
     keeps_report = step.exit is Exit.WAITING and inputs.operation is Operation.RECONCILE
     remaining = tuple(problem for problem in step.report.diagnostics if problem.code is not Code.SOURCE_SUPERSEDED)
     return replace(

@@ -1,4 +1,14 @@
-"""Read the facts for `engine/rules/comment_approvals.py`: the branch's commits, their comments and the units' runs."""
+"""Find out which deletions and replacements, or *destructions*, were approved by merging a pull request.
+
+For example, a pull request's plan comment shows that a volume will be deleted. Its merge approves that deletion, but
+only once: a run that deploys the unit from that commit or a later one *uses up* the comment.
+
+`MergedPlans.approvals` reads the facts from which `engine/rules/comment_approvals.py` decides this:
+
+1. The branch's recent commits (`_branch_commits`).
+2. Each unit's recent runs, from the transition commits (`_read_runs`).
+3. On demand, the comments of the pull request that a commit merged (`_plan_comments`).
+"""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
@@ -35,11 +45,13 @@ from nyl.state.model.commit_message import SOURCE_COMMIT
 from nyl.state.storage.history import TransitionCommit, walk
 
 _MAX_COMMITS = 50
-"""Each commit costs an API request. An older change that is still pending waits for its digest."""
+"""Each commit costs an API request. A destruction from an older commit must be approved with its change digest."""
 _MAX_TRANSITIONS = 500
+"""How many transition commits are searched for the units' runs."""
 _RAN = (Result.EXECUTED, Result.IMPORTED, Result.RECOVERED, Result.REMOVED, Result.RELEASED)
 _FAILED = (Result.FAILED, Result.UNCERTAIN)
 _OVERRIDE_KEYS = frozenset({"sourceOverride", "worktreeSource"})
+"""In a transition's summary, these mark an *override*: --source or --worktree chose the version, as in a rollback."""
 _FILE_HEADER = re.compile(rb"^diff --git ", re.MULTILINE)
 
 
@@ -71,7 +83,7 @@ def merged_requests(
 
 
 class MergedPlans:
-    """Reads one environment's plans from the token's own comments. Raises client, remote and state errors."""
+    """Reads the plans that merged pull requests showed for one environment. Raises client, remote and state errors."""
 
     def __init__(self, workspace: Workspace, environment: str, github: GitHub, repository: str) -> None:
         self._workspace = workspace
@@ -84,7 +96,7 @@ class MergedPlans:
         self._hunks = cache(lambda old, new: list(_hunks(workspace.repository, old, new)))
 
     def approvals(self, planned: Mapping[str, Destruction]) -> Iterator[tuple[str, CommentApproval]]:
-        """Yield each unit with the destructions that merges have approved."""
+        """Yield each unit in `planned` with those of its destructions that merges have approved."""
         if self._environment.source.promotion_path:
             return  # a pull request's plan does not describe the version that a later promotion deploys
         store = States(self._workspace).store(self._environment)
@@ -99,9 +111,10 @@ class MergedPlans:
     def _read_runs(
         self, transitions: Iterator[TransitionCommit], planned: Mapping[str, Destruction], commits: Sequence[Commit]
     ) -> dict[str, list[UnitRun]]:
-        """Return each unit's runs, newest first, as far back as one can have used a comment."""
+        """Return each unit's runs, newest first. Reading stops when no older run can have used up another comment."""
         runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
         unfinished_units = set(planned)
+        # The newest transitions come first, so each one that was read so far includes the current one's results.
         transitions_read = frozenset[str]()
         for transition in islice(transitions, _MAX_TRANSITIONS):
             transitions_read |= {transition.commit}
@@ -112,14 +125,19 @@ class MergedPlans:
             if not unfinished_units:
                 break
             if len(transitions_read) == _MAX_TRANSITIONS:
-                # The unread history may end with a rollback.
+                # The unread history may end with a rollback. Assume one, which uses up the comments before this time.
                 for unit in unfinished_units:
                     runs[unit].append(UnitRun(time, is_override=True))
         return runs
 
     def _runs_in(self, transition: TransitionCommit, names: Set[str], included_in: frozenset[str]) -> Iterator[UnitRun]:
+        """Yield a unit's runs in one transition. `names` are the unit's current and previous names.
+
+        `included_in` are the state commits that contain these runs, which shows whether a comment's plan has seen them.
+        """
         record = transition.record
-        # A pin is older than the commit that set it.
+        # A fixed `source.commit` is older than the commit that set it, so it does not show which merges were deployed.
+        # Without a source, the rules go by the run's time.
         source = None if self._environment.source.commit else record.trailers.get(SOURCE_COMMIT)
         for entry in map(record.units.get, sorted(names)):
             if isinstance(entry, dict) and entry.get("result") in (*_RAN, *_FAILED):
@@ -135,22 +153,24 @@ class MergedPlans:
     def _plan_comments(
         self, commits: Sequence[str], unit: str, planned: Destruction, commit: str
     ) -> Iterator[PlanComment]:
-        """Yield a unit's part in the comments of the pull request that `commit` merged."""
+        """Yield a unit's part in the comments of the pull request that `commit` merged. `commits` are newest first."""
         index = commits.index(commit)
         if index >= _MAX_COMMITS:
             return
         for request in _merged_by_commit(self._pull_requests_of(commit), commit, self._repository):
             for shown_plan in self._shown_plans(request):
                 comment = shown_plan.comment_on(unit, request.number)
-                # These facts cost API requests, so they are read only where they matter.
+                # A pull request that only bots handled approves no loss of data. Finding that out costs API requests,
+                # so it is skipped unless the comment shows such a loss, or destructions that the base branch plans too.
                 if comment.pending or _can_lose_data(comment.own, planned):
                     comment = replace(comment, is_unattended=self._is_unattended(request))
+                # A later commit that edits the same lines may have undone the change that the comment shows.
                 if unit in shown_plan.units:
                     comment = replace(comment, overwritten_by=frozenset(self._overwriters(request, commits, index)))
                 yield comment
 
     def _read_shown_plans(self, request: PullRequest) -> list[ShownEnvironment]:
-        """Return the environment's part of each comment about the pull request's final head."""
+        """Return the environment's plan from each comment that the token's account posted for the final head commit."""
         plans = []
         for comment in own_comments(self._github, CommentTarget(self._repository, request.number)):
             record = read_shown(comment.body or "")
@@ -161,7 +181,10 @@ class MergedPlans:
         return plans
 
     def _overwriters(self, request: PullRequest, commits: Sequence[str], index: int) -> Iterator[int | None]:
-        """Yield the pull request, or else None, of each later commit that overwrote part of the change at `index`."""
+        """Find the later commits that overwrote lines of `request`, which was merged as `commits[index]`.
+
+        Yields the number of each such commit's pull request, or None for a direct push.
+        """
         later_commits = commits[:index]
         earlier_commits = commits[index + 1 :]
         if not later_commits or not earlier_commits:
@@ -174,6 +197,7 @@ class MergedPlans:
                 yield later_requests[0].number if later_requests else None
 
     def _base_of(self, request: PullRequest, earlier_commits: Sequence[str]) -> str:
+        """Return the commit before a pull request's first one. A rebase merge can add several commits to the branch."""
         for commit in earlier_commits[:-1]:
             if request not in self._pull_requests_of(commit):
                 return commit
@@ -185,11 +209,11 @@ def _can_lose_data(shown: ShownUnit, planned: Destruction) -> bool:
 
 
 def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read_until: float) -> bool:
-    """Return whether a run before the time `read_until` may have used a comment that still counts."""
+    """Return whether a run before the time `read_until` may have used up a comment that `runs` have not used up."""
     undeployed = undeployed_commits(commits, runs)
     if not undeployed:
         return False
-    # A rollback's time may come from a workstation's clock, so the deployment before it is always read.
+    # A rollback's time may come from a workstation's clock. So ignore times until a regular, successful run is found.
     if all(run.is_override or run.has_failed for run in runs):
         return True
     oldest_undeployed = undeployed[-1]
@@ -197,12 +221,13 @@ def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read
 
 
 def _closed_in_repository(requests: Sequence[PullRequest], repository: str) -> list[PullRequest]:
-    """A commit's pull requests can include open ones, and those of other repositories in its fork network."""
+    """Filter a commit's pull requests, which can include open ones and those of the repository's fork network."""
     return [request for request in requests if not request.is_open and request.repository.lower() == repository.lower()]
 
 
 def _merged_by_commit(requests: Sequence[PullRequest], commit: str, repository: str) -> list[PullRequest]:
-    """GitHub reports the merge commit, the squashed commit or the last rebased commit as `merge_sha`."""
+    """Return the pull requests whose merge ended with `commit`."""
+    # GitHub reports the merge commit, the squashed commit or the last rebased commit as `merge_sha`.
     return [request for request in _closed_in_repository(requests, repository) if request.merge_sha == commit]
 
 

@@ -1,4 +1,8 @@
-"""Check the GitHub settings that a project's generated workflows rely on."""
+"""Check the GitHub settings that a project's generated workflows rely on, for `nyl github check`.
+
+For example, it reports that `prod` has no required reviewer. A setting that the token cannot read is an `Unread`, and
+is reported as unchecked. A *release branch* is a branch other than the default one whose pushes deploy.
+"""
 
 import shlex
 from collections.abc import Collection, Iterator, Mapping
@@ -55,7 +59,7 @@ def check_repository(workspace: Workspace, repository: str | None, server_url: s
 
 
 def check_text(report: Report) -> str:
-    """Summarize the check. The problems themselves are printed as diagnostics."""
+    """Return the summary that follows the diagnostics, or '' if an error ended the check."""
     if "repository" not in report.details:
         return ""
     codes = [diagnostic.code for diagnostic in report.diagnostics]
@@ -75,6 +79,7 @@ def check_text(report: Report) -> str:
 
 def _connect(workspace: Workspace, repository: str | None, server: str, api_url: str) -> tuple[GitHub, SettingsReader]:
     token = token_of(workspace.environ)
+    # A remote on another host is rejected, because a remote must never decide where the token is sent.
     full_name = repository or _repository_name_on(server, project_url(workspace.repository) or "")
     if full_name is None:
         fix = "pass --repository OWNER/NAME, and for GitHub Enterprise also --server-url URL"
@@ -87,14 +92,14 @@ def _connect(workspace: Workspace, repository: str | None, server: str, api_url:
 
 
 def _repository_name_on(server: str, url: str) -> str | None:
-    """Return `owner/name` if the URL is on that server. A remote never decides where the token is sent."""
+    """Return `owner/name` if a Git URL is on that server or on its SSH host, such as `ssh.github.com`."""
     host_and_port, _, full_name = comparable_url(url).partition("/")
     host = host_and_port.partition(":")[0]
     return full_name if host.removeprefix("ssh.") == urlsplit(server).hostname else None
 
 
 def _workflow_options(workspace: Workspace) -> GenerationOptions:
-    """Return the branches for which the working tree's generated workflows run."""
+    """Return the options with which the working tree's workflows were generated, including their branches."""
     generated = {path: content for path, content in github_files(workspace.root).items() if has_header(content)}
     return generation_options(generated)
 
@@ -106,7 +111,9 @@ def _protection_problems(
     production: Collection[str],
     release_branches: Collection[str],
 ) -> Iterator[Diagnostic]:
+    """Check the GitHub environments, the deploying branches' required check, and this repository's state branches."""
     default_branch_rules = reader.ruleset_rules(facts.default_branch)
+    # A private repository on GitHub Free has neither branch rules nor environment protection.
     if isinstance(default_branch_rules, Unread) and default_branch_rules.needs_upgrade:
         yield rules.missing_features(facts)
         return
@@ -136,7 +143,7 @@ def _environment_problems(
     *,
     has_previews: bool,
 ) -> Iterator[Diagnostic]:
-    """Check each environment. `branches` has its release branch, if any. Without previews, their secrets are None."""
+    """Check that each environment exists on GitHub, and check its required reviewers and allowed branches."""
     listed = reader.environments()
     if isinstance(listed, Unread):
         yield rules.unchecked(listed)
@@ -166,6 +173,7 @@ def _environment_problems(
 def _state_problems(
     reader: SettingsReader, facts: RepositoryFacts, states: Collection[StateLocation], *, uses_deploy_key: bool
 ) -> Iterator[Diagnostic]:
+    """Check that jobs can push to the states' branches, and that rulesets or classic rules protect their history."""
     rules_by_branch: dict[str, list[rules.Rules]] = {}
     rulesets_to_bypass = set[int]()
     for ref in dict.fromkeys(ref for state in states for ref in (state.desired_ref, state.observed_ref)):

@@ -1,15 +1,11 @@
 """Decide which jobs a deployment starts for each environment.
 
-An environment's plan job runs right before its gate. A plan made before the first stage replaces that job if it is
-complete, and if the earlier stages cannot change it. `nyl.cli.action.early_plans` reads the facts for these rules.
+A merge deploys *stages* of environments in turn, such as `dev` and then `prod`. In its stage, an environment has a plan
+job, a wait for its reviewers, and an apply job. To save jobs, `cli/action/early_plans.py` plans before any stage:
 
-Environments with the same units are copies of each other, which interact only through references and outside inputs. A
-unit that only an earlier environment has, such as a shared network, can affect the later ones in undeclared ways.
-
-A data source changes a unit's plan, but cannot make the unit run. It therefore defers only an environment with work.
-
-An older run that holds no lease yet, such as one that waits for a review, needs no rule here. When its job starts, it
-compares its work with the branch's tip, and is superseded if the newer commit undoes that work.
+1. `reason_to_plan_later` rules out an early plan that could become outdated, such as `prod`'s if it reads from `dev`.
+2. `jobs_after` decides whether an early plan replaces the plan job, or both jobs.
+3. `remaining_stages` drops the environments that have no *work*: no unit to run or tear down.
 """
 
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -39,10 +35,10 @@ class WorkflowFacts(Struct, frozen=True):
     available: Set[str]
     """The environments whose state is readable and whose lease is free.
 
-    A run records its results when it ends, so a lease that is free after a plan says nothing about that plan.
+    Leases are read before planning, because a run records its results when it ends, and a plan may just miss them.
     """
     with_own_source: Set[str] = frozenset()
-    """The environments that set `source`. That commit may have other producers than the checkout declares."""
+    """The environments that set `source`. Their source commit may have other producers than the checkout declares."""
 
 
 class Units(Struct, frozen=True):
@@ -52,7 +48,7 @@ class Units(Struct, frozen=True):
     removed: Set[str] = frozenset()
     """The units that only its state still has."""
     with_outside_inputs: Set[str] = frozenset()
-    """The units that can run because of an input that is not in the commit, such as a fingerprint."""
+    """The units that can run because of an input that is not in the commit, such as the output of `fingerprint`."""
     reading_outside_data: Set[str] = frozenset()
     """The units whose plan reads something that is not in the commit, such as a data source."""
 
@@ -63,7 +59,9 @@ class EarlyPlan(Struct, frozen=True):
     exit: Exit
     is_up_to_date: bool = False
     has_unplanned_units: bool = False
+    """Whether the plan is incomplete, for example because the job lacks a unit's credentials."""
     is_superseded: bool = False
+    """Whether the branch has moved, so that this run must leave the environment to a newer commit's run."""
     fits_summary: bool = True
     """Whether the job summary, which all environments share, has room to show the whole plan to its reviewer."""
 
@@ -81,7 +79,8 @@ def reason_to_plan_later(
     an environment that cannot be read. It and `has_work` are called only if an earlier environment may have work.
     """
     earlier = earlier_environments(name, deployment.stages)
-    # A run in an earlier stage is on its way here.
+    # The earlier stages count too, because an older workflow that is deploying one of them goes on to this environment.
+    # One that holds no lease yet needs no rule: when its job starts, it stops if a newer commit undoes its work.
     if unavailable := [each for each in (*earlier, name) if each not in deployment.available]:
         return f"{enumerated(unavailable)} has a run in progress or no readable state"
     may_change = [each for each in earlier if decided.get(each) is not Jobs.NONE]
@@ -98,20 +97,23 @@ def _undeclared_influence(earlier: Units | None, later: Units | None, has_work: 
     """Return how an environment's work could change the plan of a later one that has no reference to it."""
     if earlier is None or later is None:
         return "their units cannot be compared"
+    # A data source changes a unit's plan, but cannot make the unit run. It thus matters only if there is work anyway.
     if later.with_outside_inputs or (later.reading_outside_data and has_work()):
         affected = {*later.with_outside_inputs, *later.reading_outside_data}
         return f"the commit does not contain all inputs of {enumerated(sorted(affected))}"
+    # Environments with the same units are copies, which interact only through references and outside inputs. A unit
+    # that only the earlier one has, such as a shared network, can affect the later one in undeclared ways.
     if only_earlier := {*(earlier.declared - later.declared), *(earlier.removed - later.removed)}:
         return f"only that environment deploys or removes {enumerated(sorted(only_earlier))}"
     return None
 
 
 def jobs_after(plan: EarlyPlan) -> Jobs:
-    """Return the jobs that remain after a plan for which `reason_to_plan_later` found no reason.
+    """Return the jobs that remain after an early plan. Only a complete and usable plan replaces the plan job.
 
-    An environment with a held or blocked unit is not up to date. Its apply job fails, which stops the later stages.
+    A plan with a held or blocked unit is usable, but not up to date. Its apply job fails, which stops the later stages.
     """
-    has_failed = plan.exit not in (Exit.OK, Exit.WAITING)
+    has_failed = plan.exit not in (Exit.OK, Exit.WAITING)  # units that wait are no failure
     if has_failed or plan.has_unplanned_units or plan.is_superseded or not plan.fits_summary:
         return Jobs.PLAN_AND_APPLY
     return Jobs.NONE if plan.is_up_to_date else Jobs.APPLY

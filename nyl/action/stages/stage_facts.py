@@ -1,6 +1,14 @@
-"""Read the project, the states and the branch to apply the `stage_rules` to a workflow run.
+"""Read the project, the states and the branch to decide whether and when a workflow's job may deploy.
 
-When workflow runs overlap, a run waits for an older one and gives way to a newer one.
+A merge deploys *stages* of environments in turn, such as `dev` and then `prod`; `stage_rules.py` has the rules. A
+*release branch* is another branch than the default one whose pushes deploy. A *step* is one use of the GitHub Action.
+
+The public functions form three groups, in this order:
+
+1. Look up the stages, from `merge_environments` to `other_later_pipelines`.
+2. Reject a step that would deploy from the wrong branch or before its turn: the `check...` functions.
+3. Handle merges that overlap. `wait_for_runs` waits for an older commit's reconcile. `superseded_reason` and
+   `moved_branch_reason` find out whether to leave the deployment to a newer commit, which *supersedes* this one.
 """
 
 import re
@@ -45,7 +53,10 @@ _LONGEST_PAUSE_SECONDS = 15.0
 def merge_environments(
     names: Sequence[str], process: Surroundings, release_branches: Collection[str] = ()
 ) -> list[str] | None:
-    """Return the environments that this run's branch deploys, or None if the working tree cannot be loaded."""
+    """Return those of `names` that a merge into the job's branch deploys, and any that the working tree lacks.
+
+    Returns None if the working tree cannot be loaded.
+    """
     try:
         environments = open_workspace(process).worktree.environments
     except NylError:
@@ -55,7 +66,7 @@ def merge_environments(
 
 
 def project_stages(lines: Sequence[str], names: Collection[str], process: Surroundings) -> list[list[str]]:
-    """Return the stages of these environments in the current directory's project, which must be valid."""
+    """Divide `names` into stages by `lines`, the entries of `github.stages`. The project must be valid."""
     workspace = open_workspace(process)
     environments = workspace.worktree.environments
     producers = environment_producers(workspace)
@@ -65,7 +76,8 @@ def project_stages(lines: Sequence[str], names: Collection[str], process: Surrou
     if len(stages) <= limit:
         return stages
 
-    # A new remote state must not fail the workflow, so it orders its environments only if there is a stage to spare.
+    # The workflows have too few jobs. A new `terraform_remote_state` must not fail them, so such an inferred dependency
+    # orders its environments only if there is a stage to spare.
     declared = environment_producers(workspace, infers=False)
     accepted = rules.producers_within(limit, lines, environments, declared, with_inferred=producers)
     for name in sorted(producers):
@@ -79,10 +91,10 @@ def project_stages(lines: Sequence[str], names: Collection[str], process: Surrou
 
 
 def environment_producers(workspace: Workspace, *, infers: bool = True) -> Mapping[str, frozenset[str]]:
-    """Return the environments that each environment reads from. See `ProjectCheck` for `infers`."""
+    """Return the environments that each environment reads from. `infers` includes Terraform's remote states."""
     check = ProjectCheck.of_worktree(workspace, infers=infers)
     for environment in workspace.worktree.environments.values():
-        check.problems(environment)
+        check.problems(environment)  # records the environment's dependencies in `check`
     return check.dependencies()
 
 
@@ -94,13 +106,16 @@ def earlier_environments(
 
 
 def later_environments(workspace: Workspace, environment: str, process: Surroundings) -> list[str]:
-    """Return the environments that this run's branch deploys after this one."""
+    """Return the environments that the job's branch deploys after this one."""
     branch = _job_release_branch(_release_branches(workspace), process)
     return rules.environments_after(environment, _stages_around(workspace, environment, branch, process))
 
 
 def other_later_pipelines(inputs: ActionInputs, process: Surroundings) -> list[str]:
-    """Return the pipelines of the run's later stages, other than that of the step's environment."""
+    """Return the pipelines in the stages after the step's environment, other than that environment's own.
+
+    A pipeline is one team's environments, as listed in `github.pipelines`.
+    """
     if not inputs.run_stages:
         return []
     [environment] = inputs.environments
@@ -111,7 +126,7 @@ def other_later_pipelines(inputs: ActionInputs, process: Surroundings) -> list[s
 
 
 def check_route(inputs: ActionInputs, process: Surroundings) -> None:
-    """Raise NYL-ACTION-INPUT unless the skipped environments exist, and this run can deploy the required one."""
+    """Raise NYL-ACTION-INPUT if the step's input `skip-environments` or `require-environment` is invalid."""
     try:
         environments = open_workspace(process).worktree.environments
     except NylError:
@@ -123,7 +138,7 @@ def check_route(inputs: ActionInputs, process: Surroundings) -> None:
 
 
 def checked_branch(workspace: Workspace, environment: str, process: Surroundings) -> str | None:
-    """Return the run's release branch, if any. Raises NYL-ACTION-INPUT if another branch deploys the environment."""
+    """Return the job's release branch, if any. Raises NYL-ACTION-INPUT if another branch deploys the environment."""
     branches = _release_branches(workspace)
     branch = _job_release_branch(branches, process)
     rules.check_selection(workspace.worktree.environments, (), environment, branch, branches)
@@ -131,7 +146,10 @@ def checked_branch(workspace: Workspace, environment: str, process: Surroundings
 
 
 def check_branch(inputs: ActionInputs, process: Surroundings) -> None:
-    """Raise NYL-ACTION-INPUT if a former release branch would deploy an environment. The default branch decides."""
+    """Raise NYL-ACTION-INPUT if an environment follows the job's branch, but no longer does on the default branch.
+
+    For example, `release` still declares `prod` with `revision: release`, while `main` has given it another source.
+    """
     context = ActionsContext.from_environ(process.environ)
     if context is None or not context.default_branch or context.ref == _BRANCHES + context.default_branch:
         return
@@ -170,11 +188,11 @@ def wait_for_runs(
 ) -> bool:
     """Wait until no run holds the environment's lease. Raises NYL-LEASE-HELD after `limit`, and state errors.
 
-    Returns whether the environment has a state, or the traces of a lost one. `if_newest` extends the limit while the
-    job's commit is the newest on its branch.
-
     A run records its results when it ends, so a plan made before then may miss them and skip the deployment. A run that
     starts later finds the newer commit on the branch, and stops if that commit undoes its work.
+
+    `if_newest` is a longer limit, which applies while the job's commit is the newest on its branch. Returns False only
+    if the environment has no state, and nothing shows that it ever had one.
     """
     store = state_of(open_workspace(process), environment)
     clock = process.clock
@@ -187,7 +205,7 @@ def wait_for_runs(
             snapshot = store.read()
         except NylError as error:
             if error.diagnostic.code is Code.STATE_MISSING:
-                return not isinstance(error, NotInitialized)  # the plan reports it
+                return not isinstance(error, NotInitialized)  # the plan reports the missing state
             raise
         lease = assess_lease(snapshot.lease, snapshot.runs, clock.now())
         if lease.status is not LeaseAvailability.HELD or lease.holder is None:
@@ -225,12 +243,11 @@ def _fix_after_waiting(environment: str, run: str, *, has_newer_commit: bool) ->
 def superseded_reason(
     operation: Operation, exit: Exit, diagnostics: Sequence[Diagnostic], process: Surroundings
 ) -> str | None:
-    """Return why the command left its work to a newer commit's run, or None if it did not or also failed.
-
-    A plan that is superseded only in part is still applied, so that frequent merges cannot prevent deployments.
-    """
+    """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
+    # Only a reconcile counts. A plan that is superseded in part is still applied, so that frequent merges cannot
+    # prevent deployments.
     may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
     if is_superseded:
         causes = errors
@@ -238,23 +255,23 @@ def superseded_reason(
         causes = [diagnostic for diagnostic in diagnostics if diagnostic.code is Code.SOURCE_SUPERSEDED]
     else:
         return None
+    # After a force push, this job's commit can be the tip although a newer one is deployed. No newer run follows then.
     return causes[0].message if causes and _branch_moved(process) else None
 
 
 def moved_branch_reason(inputs: ActionInputs, process: Surroundings) -> str | None:
-    """Return why a job must not deploy an environment with `source.revision`, if the job's branch has moved.
-
-    An environment that follows this branch runs from its tip, which has not passed the earlier stages of this run. Any
-    other revision may have been reverted, and the revert's run then starts no job.
-    """
+    """Return why a newer commit on the job's branch stops it from deploying an environment with `source.revision`."""
     with suppress(NylError):  # the command reports it
         context = ActionsContext.from_environ(process.environ)
         if context is None:
             return None
         branch = context.ref.removeprefix(_BRANCHES)
+        # These would run from the branch's new tip, which has not passed the earlier stages of this workflow run.
         following = _environments_following_branch(inputs, context, process)
         if following and _branch_moved(process):
             return f"{enumerated(following)} would run from the tip of {branch}."
+        # Suppose that this commit selects the tag `v2`, and the tip reverts that. The revert's workflow run finds `v1`
+        # deployed and starts no job, so it would not undo this job's deployment of `v2`.
         if changed := _environments_with_new_source(inputs, context, process):
             return f"{branch} has changed `spec.source` of {enumerated(changed)}."
     return None
@@ -278,7 +295,7 @@ def _release_branches(workspace: Workspace) -> Collection[str]:
 
 
 def _environments_following_branch(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
-    """Return the step's environments whose `source.revision` is the run's branch."""
+    """Return the step's environments whose `source.revision` is the job's branch."""
     try:
         environments = open_workspace(process).worktree.environments
     except NylError:
@@ -292,9 +309,10 @@ def _environments_following_branch(inputs: ActionInputs, context: ActionsContext
 
 
 def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext, process: Surroundings) -> list[str]:
-    """Return the step's environments whose `source.revision` the branch's tip has replaced. The engine checks pins."""
+    """Return the step's environments that set `source.revision`, and have another `source` at the branch's tip."""
     workspace = open_workspace(process)
     sources = {name: each.source for name, each in workspace.worktree.declared.items() if name in inputs.environments}
+    # The engine itself checks an environment that sets `source.commit`.
     revision_sources = {name: source for name, source in sources.items() if source.revision and not source.commit}
     if not revision_sources or not context.ref.startswith(_BRANCHES):
         return []
@@ -304,13 +322,13 @@ def _environments_with_new_source(inputs: ActionInputs, context: ActionsContext,
 
 
 def _job_release_branch(release_branches: Collection[str], process: Surroundings) -> str | None:
-    """Return the release branch that this run deploys or plans for, or None for any other branch."""
+    """Return the release branch that this job deploys or plans for, or None for any other branch."""
     context = ActionsContext.from_environ(process.environ) if release_branches else None
     return context.branch if context and context.branch in release_branches else None
 
 
 def _branch_moved(process: Surroundings) -> bool:
-    """After a force push, the tip itself can be older than the deployed commit, and no newer run follows."""
+    """Return whether the tip of the job's branch differs from the job's commit. False if the tip is unknown."""
     with suppress(NylError):
         if context := ActionsContext.from_environ(process.environ):
             tips = own_remote(open_workspace(process)).list(context.ref)
@@ -318,4 +336,4 @@ def _branch_moved(process: Surroundings) -> bool:
     return False
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # keeps `order_stages` importable from here, as in nyl 0.1.0
