@@ -57,7 +57,7 @@ def initialize(access: StateAccess, founder: InitRequest) -> StateRecord:
     Raises NYL-STATE-EXISTS if the state exists or a ref contains something other than nyl state, NYL-STATE-DIVERGED if
     an earlier state was lost, and NYL-LEASE-HELD or NYL-LEASE-BROKEN for an earlier state's lease.
     """
-    return _create(access, founder, _check_new, lambda _now: ())
+    return _create(access, founder, check_earlier_state=_check_never_existed, events=lambda _now: ())
 
 
 def initialize_anew(access: StateAccess, founder: InitRequest) -> StateRecord:
@@ -66,19 +66,19 @@ def initialize_anew(access: StateAccess, founder: InitRequest) -> StateRecord:
     def events(now: Instant) -> tuple[Data, ...]:
         return ({"event": "fresh", "at": now.iso(), "by": str(founder.identity)},)
 
-    return _create(access, founder, _check_ended, events)
+    return _create(access, founder, check_earlier_state=_check_no_longer_exists, events=events)
 
 
 def _create(
     access: StateAccess,
     founder: InitRequest,
-    check: Callable[[StateAccess, RefTips], None],
+    check_earlier_state: Callable[[StateAccess, RefTips], None],
     events: Callable[[Instant], tuple[Data, ...]],
 ) -> StateRecord:
     tips = access.look()
     refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
-        check(access, tips)
+        check_earlier_state(access, tips)
         access.check_unclaimed(tips)
         now = access.clock.now()
         record = StateRecord(
@@ -90,7 +90,7 @@ def _create(
             project=founder.project,
             preview=founder.preview,
         )
-        commits = _write(access, tips, founder, record)
+        commits = _write_first_commits(access, tips, founder, record)
         updates = [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()]
         result = access.push(updates, "state")
         if result.accepted:
@@ -101,13 +101,15 @@ def _create(
         if all(tips.at(ref) == commit for ref, commit in commits.items()):
             access.seen.remember(commits)
             return record
-        moved = any(tips.at(ref) != before.at(ref) for ref in access.refs.state)
-        refusals = 0 if moved else refusals + 1
+        has_other_writer = any(tips.at(ref) != before.at(ref) for ref in access.refs.state)
+        refusals = 0 if has_other_writer else refusals + 1
         access.check_refusals(refusals, result)
     raise contended(access.refs, _TRIES)
 
 
-def _write(access: StateAccess, tips: RefTips, founder: InitRequest, record: StateRecord) -> dict[str, str]:
+def _write_first_commits(
+    access: StateAccess, tips: RefTips, founder: InitRequest, record: StateRecord
+) -> dict[str, str]:
     now = record.initialized_at
     refs = access.refs
     trailers = {
@@ -122,23 +124,28 @@ def _write(access: StateAccess, tips: RefTips, founder: InitRequest, record: Sta
     }
     message = format_transition(f"nyl: state init {refs.environment}", {}, trailers)
     committer = Committer(founder.identity, now)
-    parents = list(dict.fromkeys(tips.at(ref) for ref in refs.state))
-    specs = [
-        committer.spec(message, _first_files(access, record, parent), (parent,) if parent else ()) for parent in parents
-    ]
-    by_parent = dict(zip(parents, access.writer.write(specs), strict=True))
-    return {ref: by_parent[tips.at(ref)] for ref in refs.state}
+    distinct_tips = list(dict.fromkeys(tips.at(ref) for ref in refs.state))
+    specs = []
+    for tip in distinct_tips:
+        parents = (tip,) if tip else ()
+        specs.append(committer.spec(message, _first_files(access, record, tip), parents))
+    commit_by_tip = dict(zip(distinct_tips, access.writer.write(specs), strict=True))
+    return {ref: commit_by_tip[tips.at(ref)] for ref in refs.state}
 
 
 def _first_files(access: StateAccess, record: StateRecord, parent: str | None) -> FileChanges:
     """Return the changes that write state.yaml and delete an earlier state's files."""
-    earlier = filter(access.paths.owns, access.documents.tree(parent)) if parent else ()
-    return {**dict.fromkeys(earlier), access.paths.state: codec.encode(codec.STATE_RECORD, record)}
+    changes: FileChanges = {}
+    if parent:
+        changes = {path: None for path in access.documents.tree(parent) if access.paths.owns(path)}
+    changes[access.paths.state] = codec.encode(codec.STATE_RECORD, record)
+    return changes
 
 
-def _check_new(access: StateAccess, tips: RefTips) -> None:
+def _check_never_existed(access: StateAccess, tips: RefTips) -> None:
     """Raise an error if the environment has a state, or there is evidence that it had one."""
-    if 0 < len(tips.state) < len(access.refs.state):
+    has_only_one_of_two_refs = 0 < len(tips.state) < len(access.refs.state)
+    if has_only_one_of_two_refs:
         tips = access.look()  # a fetch can see half of a concurrent `state init`
     if not tips.state:
         access.check_unclaimed(tips)
@@ -153,7 +160,8 @@ def _check_other_remotes(access: StateAccess) -> None:
     """Raise NYL-STATE-EXISTS if the clone has fetched this state from another remote, such as a fork's upstream."""
     repository = access.repository
     refs = access.refs
-    for name in repository.settings.by_subsection("remote", "url") if repository.root else ():
+    remote_names = repository.settings.by_subsection("remote", "url") if repository.root else {}
+    for name in remote_names:
         tracking = f"refs/remotes/{name}/{refs.desired.removeprefix('refs/heads/')}"
         if (
             name != remote_name(repository)
@@ -179,11 +187,13 @@ def check_free(access: StateAccess, tips: RefTips) -> None:
     paths = access.paths
     present = {ref: commit for ref in refs.state if (commit := tips.at(ref)) is not None}
     for ref, commit in present.items():
-        if access.documents.find(commit, paths.state) is not None:
+        has_own_state = access.documents.find(commit, paths.state) is not None
+        if has_own_state:
             raise _exists_error(refs, f"is already initialised on {ref} of {access.remote.description}")
         if was_state_deleted(access, commit):
             raise _deleted_error(refs, ref, access.remote.description)
-        if not access.documents.holds_state(commit):
+        has_other_environments = access.documents.holds_state(commit)
+        if not has_other_environments:
             raise NylError(
                 Code.STATE_EXISTS,
                 f"Cannot create the state of {refs.environment}: {ref} already exists on {access.remote.description} "
@@ -198,19 +208,18 @@ def check_free(access: StateAccess, tips: RefTips) -> None:
         )
 
 
-def _check_ended(access: StateAccess, tips: RefTips) -> None:
+def _check_no_longer_exists(access: StateAccess, tips: RefTips) -> None:
     """Raise NYL-STATE-EXISTS unless the previous state was deleted or moved."""
     for ref in access.refs.state:
         commit = tips.at(ref)
         if commit is None or was_state_deleted(access, commit):
             continue
         record = access.documents.record(commit)
-        if record is None or record.moved is None:
-            place = f"{ref} of {access.remote.description}"
-            there = f"is initialised on {place} and has not been deleted or moved"
-            raise _exists_error(
-                access.refs, there if record else f"was never stored on {place}, which has other content"
-            )
+        place = f"{ref} of {access.remote.description}"
+        if record is None:
+            raise _exists_error(access.refs, f"was never stored on {place}, which has other content")
+        if record.moved is None:
+            raise _exists_error(access.refs, f"is initialised on {place} and has not been deleted or moved")
 
 
 def was_state_deleted(access: StateAccess, commit: str) -> bool:
@@ -232,10 +241,10 @@ def _deleted_error(refs: StateRefs, ref: str, where: str) -> NylError:
     )
 
 
-def _exists_error(refs: StateRefs, how: str) -> NylError:
+def _exists_error(refs: StateRefs, problem: str) -> NylError:
     return NylError(
         Code.STATE_EXISTS,
-        f"The state of {refs.environment} {how}.",
+        f"The state of {refs.environment} {problem}.",
         Sentence(
             "continue with ",
             command("plan", refs.environment),

@@ -15,7 +15,7 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.schemas import Validator
 from nyl.core.yaml import io as yamlio
-from nyl.state.model.attestations import Attestations
+from nyl.state.model.attestations import ENVIRONMENT_SCOPE, Attestations
 from nyl.state.model.commit_message import OPERATION, READ_DESIRED, READ_OBSERVED, TransitionRecord, parse_transition
 from nyl.state.model.documents import (
     DesiredUnit,
@@ -80,10 +80,10 @@ class CheckResult(Struct, frozen=True):
     problems: tuple[NylError, ...]
 
 
-class _Checked(Struct, frozen=True):
+class _CheckedFile(Struct, frozen=True):
     file: StateFile
     origin: Origin
-    value: Any
+    plain_data: Any
     document: object
 
 
@@ -92,15 +92,16 @@ def check(access: StateAccess) -> CheckResult:
 
     Raises NYL-STATE-MISSING, NYL-STATE-DIVERGED and NYL-REMOTE-UNAVAILABLE. Other problems are part of the result.
     """
-    tips, (desired, observed) = _agreeing_tips(access)
+    tips, (desired, observed) = _fetch_state(access)
     problems: list[NylError] = []
     checked = [
         *_check_files(access, desired, DESIRED_ROLES, problems),
         *_check_files(access, observed, OBSERVED_ROLES, problems),
     ]
     problems.extend(_artifact_problems(checked))
-    problems.extend(relation_problems(_placed(checked)))
-    problems.extend(_coordination_problems(access, tips))
+    located = [LocatedDocument(entry.file.unit, entry.file.name, entry.origin, entry.document) for entry in checked]
+    problems.extend(relation_problems(located))
+    problems.extend(_unreadable_refs(access, tips))
     chains = list(_chains(access, desired, observed))
     problems.extend(problem for chain in chains for problem in chain.problems)
     return CheckResult(len(checked), sum(chain.commits for chain in chains), tuple(problems))
@@ -124,7 +125,8 @@ def relation_problems(placed: list[LocatedDocument]) -> Iterator[NylError]:
             yield from _observed_problems(entry.origin, entry.document, desired.get(entry.unit))
         if isinstance(entry.document, Observation):
             yield from _observation_problems(entry, entry.document, observed.get(entry.unit))
-        if isinstance(entry.document, Attestations) and entry.unit and entry.unit not in observed:
+        is_unit_attestation = isinstance(entry.document, Attestations) and entry.unit != ENVIRONMENT_SCOPE
+        if is_unit_attestation and entry.unit not in observed:
             yield corrupt(entry.origin, "the unit has no observed document")
         if isinstance(entry.document, PromotionRecord):
             yield from _promotion_problems(entry, entry.document, sequences)
@@ -137,24 +139,26 @@ def check_chain(access: StateAccess, ref: str, tip: str, read_trailer: str) -> C
     parent, because other environments may share the ref.
     """
     access.fetch_history(tip)
-    order = access.repository.checked("rev-list", "--first-parent", "--reverse", tip).decode().split()
-    position = {commit: index for index, commit in enumerate(order)}
+    history = access.repository.checked("rev-list", "--first-parent", "--reverse", tip).decode().split()
+    index_of = {commit: index for index, commit in enumerate(history)}
     problems = []
-    before = count = 0
+    count = 0
+    previous_index = 0
     for commit, record in _state_commits(access, tip):
         count += 1
-        here = position[commit]
-        why = _commit_problem(record, position, before, here, read_trailer)
+        index = index_of[commit]
+        why = _commit_problem(record, read_trailer, index_of, index=index, previous_index=previous_index)
         if why is not None:
-            problems.append(_error(access, ref, commit, why))
-        before = here
-    return Chain(count, (*problems, *_break_problems(access, ref, tip)))
+            problems.append(_commit_error(access, ref, commit, why))
+        previous_index = index
+    return Chain(count, (*problems, *_repeated_lease_breaks(access, ref, tip)))
 
 
 def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any]:
     """Return the plain data of every state file, including artifacts, by path."""
     documents: dict[str, Any] = {}
-    for commit, roles in _sides(snapshot):
+    observed_only = OBSERVED_ROLES - DESIRED_ROLES
+    for commit, roles in ((snapshot.desired_commit, DESIRED_ROLES), (snapshot.observed_commit, observed_only)):
         files = {
             path: entry.oid
             for path, entry in access.documents.tree(commit).items()
@@ -165,20 +169,20 @@ def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any
     return dict(sorted(documents.items()))
 
 
-def _agreeing_tips(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
+def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
     """Fetch the state refs with their history. A fetch can see half of a push, so a failure is confirmed first."""
     tips = access.look()
     access.fetch_history(*tips.state)
     try:
-        return tips, access.state_commits(tips, None)
+        return tips, access.state_commits(tips, limit=None)
     except NylError:
         tips = access.look()
-        return tips, access.state_commits(tips, None)
+        return tips, access.state_commits(tips, limit=None)
 
 
 def _check_files(
     access: StateAccess, commit: str, roles: frozenset[FileRole], problems: list[NylError]
-) -> Iterator[_Checked]:
+) -> Iterator[_CheckedFile]:
     tree = access.documents.tree(commit)
     contents = access.documents.contents([entry.oid for path, entry in tree.items() if access.paths.owns(path)])
     for path, entry in tree.items():
@@ -195,18 +199,17 @@ def _check_files(
                 problems.append(problem)
 
 
-def _check_file(access: StateAccess, file: StateFile, origin: Origin, data: bytes) -> _Checked:
-
+def _check_file(access: StateAccess, file: StateFile, origin: Origin, data: bytes) -> _CheckedFile:
     if file.role is FileRole.ARTIFACT:
-        return _Checked(file, origin, yamlio.load_stored(data, origin.path), None)
-    value = parse(data, origin)
-    kind = _CODECS[file.role]
-    problems = _validator(kind.kind).problems(value)
+        return _CheckedFile(file, origin, yamlio.load_stored(data, origin.path), document=None)
+    plain_data = parse(data, origin)
+    file_codec = _CODECS[file.role]
+    problems = _validator(file_codec.kind).problems(plain_data)
     if problems:
         raise corrupt(origin, " ".join(problem.message() for problem in problems))
-    document = decode(kind, value, origin)
+    document = decode(file_codec, plain_data, origin)
     _check_identity(access, file, origin, document)
-    return _Checked(file, origin, value, document)
+    return _CheckedFile(file, origin, plain_data, document)
 
 
 @cache
@@ -223,28 +226,26 @@ def _check_identity(access: StateAccess, file: StateFile, origin: Origin, docume
         check_unit(origin, document.unit.name, file.unit)
 
 
-def _artifact_problems(checked: list[_Checked]) -> Iterator[NylError]:
+def _artifact_problems(checked: list[_CheckedFile]) -> Iterator[NylError]:
     artifacts = {(entry.file.unit, entry.file.name): entry for entry in checked if entry.file.role is FileRole.ARTIFACT}
-    named = set()
+    listed = set()
     for entry in checked:
         receipt = entry.document.receipt if isinstance(entry.document, ObservedUnit) else None
-        for name, expected in receipt.artifacts.items() if receipt else ():
-            named.add((entry.file.unit, name))
+        if not receipt:
+            continue
+        for name, expected in receipt.artifacts.items():
+            listed.add((entry.file.unit, name))
             stored = artifacts.get((entry.file.unit, name))
             if stored is None:
                 yield corrupt(entry.origin, f"its receipt lists artifact {name}, but the file is missing")
-            elif digest(stored.value) != expected:
+            elif digest(stored.plain_data) != expected:
                 yield corrupt(stored.origin, "its content does not match the digest in the receipt")
     for key, artifact in artifacts.items():
-        if key not in named:
+        if key not in listed:
             yield corrupt(artifact.origin, "no receipt lists this artifact")
 
 
-def _placed(checked: list[_Checked]) -> list[LocatedDocument]:
-    return [LocatedDocument(entry.file.unit, entry.file.name, entry.origin, entry.document) for entry in checked]
-
-
-def _coordination_problems(access: StateAccess, tips: RefTips) -> Iterator[NylError]:
+def _unreadable_refs(access: StateAccess, tips: RefTips) -> Iterator[NylError]:
     reader = access.coordination
     reads: list[Callable[[], object]] = [partial(reader.lease, tips.lease)] if tips.lease else []
     for kind in (RunRefKind.RUNS, RunRefKind.EVIDENCE):
@@ -295,33 +296,33 @@ def _observed_problems(origin: Origin, document: ObservedUnit, desired: DesiredU
         yield corrupt(origin, "it has a receipt but no `unit.uid`")
     if document.unit.uid is None and document.repair is not None:
         yield corrupt(origin, "it records a repair but has no `unit.uid`")
-    torn_down = document.condition is not None and document.condition.work is Work.TEARDOWN
-    if (torn_down or document.teardown is not None) and desired.deletion is None:
+    has_teardown_condition = document.condition is not None and document.condition.work is Work.TEARDOWN
+    if (has_teardown_condition or document.teardown is not None) and desired.deletion is None:
         yield corrupt(origin, "it records a teardown, but the unit is not being deleted")
 
 
 def _observation_problems(
-    placed: LocatedDocument, observation: Observation, observed: ObservedUnit | None
+    entry: LocatedDocument, observation: Observation, observed: ObservedUnit | None
 ) -> Iterator[NylError]:
     receipt = observed.receipt if observed else None
-    if observation.type.value != placed.name:
-        yield corrupt(placed.origin, f"its type {observation.type} does not match its file name")
+    if observation.type.value != entry.name:
+        yield corrupt(entry.origin, f"its type {observation.type} does not match its file name")
     if observed is None or receipt is None:
-        yield corrupt(placed.origin, "the unit has no receipt")
+        yield corrupt(entry.origin, "the unit has no receipt")
     elif observed.unit.uid != observation.unit.uid:
-        yield corrupt(placed.origin, f"it describes the uid {observation.unit.uid}, not {observed.unit.uid}")
+        yield corrupt(entry.origin, f"it describes the uid {observation.unit.uid}, not {observed.unit.uid}")
     elif observation.type is ObservationType.DRIFT and observation.execution_key != receipt.execution_key:
-        yield corrupt(placed.origin, "its `executionKey` does not match the unit's receipt")
+        yield corrupt(entry.origin, "its `executionKey` does not match the unit's receipt")
 
 
 def _promotion_problems(
-    placed: LocatedDocument, record: PromotionRecord, sequences: dict[int, str]
+    entry: LocatedDocument, record: PromotionRecord, sequences: dict[int, str]
 ) -> Iterator[NylError]:
     """Check a record and add it to `sequences`, which maps the sequences seen so far to their paths."""
-    if record.path != placed.name:
-        yield corrupt(placed.origin, f"its path {record.path} does not match its file name")
-    if sequences.setdefault(record.sequence, placed.name) != placed.name:
-        yield corrupt(placed.origin, f"the record of {sequences[record.sequence]} has the same sequence")
+    if record.path != entry.name:
+        yield corrupt(entry.origin, f"its path {record.path} does not match its file name")
+    if sequences.setdefault(record.sequence, entry.name) != entry.name:
+        yield corrupt(entry.origin, f"the record of {sequences[record.sequence]} has the same sequence")
 
 
 def _state_commits(access: StateAccess, tip: str) -> Iterator[tuple[str, TransitionRecord]]:
@@ -333,20 +334,21 @@ def _state_commits(access: StateAccess, tip: str) -> Iterator[tuple[str, Transit
 
 
 def _commit_problem(
-    record: TransitionRecord, position: dict[str, int], before: int, here: int, read_trailer: str
+    record: TransitionRecord, read_trailer: str, index_of: dict[str, int], *, index: int, previous_index: int
 ) -> str | None:
     if OPERATION not in record.trailers:
         # A squashed history starts with a commit that nyl did not write.
-        return "changes state documents but was not written by nyl" if here else None
-    read = record.trailers.get(read_trailer)
-    if read is None:
+        is_root = index == 0
+        return None if is_root else "changes state documents but was not written by nyl"
+    read_commit = record.trailers.get(read_trailer)
+    if read_commit is None:
         return None
-    if not before <= position.get(read, -1) < here:
-        return f"is based on {read}, which is not the preceding state"
-    return None
+    if read_commit in index_of and previous_index <= index_of[read_commit] < index:
+        return None
+    return f"is based on {read_commit}, which is not the preceding state"
 
 
-def _error(access: StateAccess, ref: str, commit: str, why: str) -> NylError:
+def _commit_error(access: StateAccess, ref: str, commit: str, why: str) -> NylError:
     return NylError(
         Code.STATE_CORRUPT,
         f"Commit {commit} of {ref} {why}.",
@@ -356,23 +358,23 @@ def _error(access: StateAccess, ref: str, commit: str, why: str) -> NylError:
     )
 
 
-def _break_problems(access: StateAccess, ref: str, tip: str) -> Iterator[NylError]:
+def _repeated_lease_breaks(access: StateAccess, ref: str, tip: str) -> Iterator[NylError]:
     """Check that each lease break is recorded once, including in commits that change no file."""
     recorded_in: dict[str, str] = {}
     for entry in reversed(list(transitions(access, tip))):
-        for broken in _breaks(entry.record):
+        for broken in _lease_breaks(entry.record):
             first = recorded_in.setdefault(broken, entry.commit)
             if first != entry.commit:
-                yield _error(access, ref, entry.commit, f"repeats the lease break at {broken} from commit {first}")
+                why = f"repeats the lease break at {broken} from commit {first}"
+                yield _commit_error(access, ref, entry.commit, why)
 
 
-def _breaks(record: TransitionRecord) -> Iterator[str]:
+def _lease_breaks(record: TransitionRecord) -> Iterator[str]:
     last = record.summary.get("leaseBroken")
-    earlier = last.get("earlier") if isinstance(last, dict) else None
-    for entry in (last, *(earlier if isinstance(earlier, list) else ())):
+    if not isinstance(last, dict):
+        return
+    earlier = last.get("earlier")
+    entries = [last, *earlier] if isinstance(earlier, list) else [last]
+    for entry in entries:
         if isinstance(entry, dict) and entry.get("at"):
             yield f"{entry['at']} by {entry.get('by')}"
-
-
-def _sides(snapshot: StateSnapshot) -> tuple[tuple[str, frozenset[FileRole]], ...]:
-    return ((snapshot.desired_commit, DESIRED_ROLES), (snapshot.observed_commit, OBSERVED_ROLES - DESIRED_ROLES))

@@ -6,10 +6,11 @@ from msgspec import Struct
 
 from nyl.core.diagnostics import NylError
 from nyl.core.structs import replace
+from nyl.git.commits import CommitSpec
 from nyl.git.updates import RefUpdate
 from nyl.git.worktree.status import snapshot_of
 from nyl.state.admin.local import LocalWork, check_no_local_run, commits_beyond, local_work, run_updates
-from nyl.state.model import commit_message as trailers
+from nyl.state.model import commit_message
 from nyl.state.model.coordination import RunRecord, RunState, Signal, stored_location
 from nyl.state.model.documents import Hold
 from nyl.state.model.paths import signal_hold
@@ -44,11 +45,11 @@ class DivergedWork(Struct, frozen=True):
     @property
     def interrupted(self) -> dict[str, RunRef]:
         """The local runs without a transition. Those that read a local commit count as having read `base`."""
-        local = set(commits_beyond(self.access.repository, self.work.ahead, self.tips.commits))
+        local_commits = set(commits_beyond(self.access.repository, self.work.ahead, self.tips.commits))
         runs = dict(self.work.runs)
-        for run, ref in self.work.runs.items():
-            if ref.record.read_observed in local:
-                runs[run] = replace(ref, record=replace(ref.record, read_observed=self.base))
+        for run, contents in self.work.runs.items():
+            if contents.record.read_observed in local_commits:
+                runs[run] = replace(contents, record=replace(contents.record, read_observed=self.base))
         return runs
 
 
@@ -60,25 +61,34 @@ def read_diverged(access: StateAccess) -> DivergedWork:
     """
     refs = access.refs
     tips = access.look()
-    remote = access.snapshot(tips)
+    remote_state = access.snapshot(tips)
     work = local_work(access, tips.commits)
     check_no_local_run(refs, work)
-    commits = {ref: _local_commits(access, work, tips, ref) for ref in refs.state}
-    records = [entry.record for entries in commits.values() for entry in entries]
+
+    commits_by_ref = {ref: _local_commits(access, work, tips, ref) for ref in refs.state}
+    messages = [commit.record for commits in commits_by_ref.values() for commit in commits]
     # Commits that nyl did not write, or that create, move or delete a state, are not part of any run.
-    if not all(trailers.READ_OBSERVED in record.trailers and record.run for record in records):
+    if not all(commit_message.READ_OBSERVED in message.trailers and message.run for message in messages):
         raise _not_importable(access, work, tips)
-    base = _parent(access, commits[refs.observed][0]) if commits[refs.observed] else remote.observed_commit
-    own = {ref: _by_run(entries, refs.environment) for ref, entries in commits.items()}
+
+    desired_commits = commits_by_ref[refs.desired]
+    observed_commits = commits_by_ref[refs.observed]
+    base = _parent(access, observed_commits[0]) if observed_commits else remote_state.observed_commit
+    desired_by_run = _by_run(desired_commits, refs.environment)
+    observed_by_run = _by_run(observed_commits, refs.environment)
+    runs: list[LocalRun] = []
     try:
-        runs = tuple(_local_run(access, own, run, base) for run in sorted({*own[refs.desired], *own[refs.observed]}))
+        for run in sorted({*desired_by_run, *observed_by_run}):
+            runs.append(_local_run(access, run, desired_by_run.get(run, []), observed_by_run.get(run, []), base))
     except NylError as error:
         raise _not_importable(access, work, tips) from error
-    if any(run.after.record.initialized_at != remote.record.initialized_at for run in runs):
+    is_other_state = any(run.after.record.initialized_at != remote_state.record.initialized_at for run in runs)
+    if is_other_state:
         raise _not_importable(access, work, tips)
-    latest = runs[-1].after if runs else remote
-    environments = frozenset(record.trailers[trailers.ENVIRONMENT] for record in records)
-    return DivergedWork(access, tips, remote, work, base, runs, latest, environments)
+
+    latest = runs[-1].after if runs else remote_state
+    environments = frozenset(message.trailers[commit_message.ENVIRONMENT] for message in messages)
+    return DivergedWork(access, tips, remote_state, work, base, tuple(runs), latest, environments)
 
 
 def write_runs(
@@ -89,22 +99,14 @@ def write_runs(
     Refs that the remote already has are skipped, so that an interrupted publication can be repeated.
     """
     refs = diverged.access.refs
-    specs = {}
-    for run, ref in runs.items():
-        files = RunLayout().files(Batch(ref.checkpoints, ref.desired))
-        specs[refs.run(run)] = replace(
-            committer.run(replace(ref.record, local=True), files, _snapshots(ref)), from_nothing=True
-        )
-    for run, sent in holds.items():
-        signals = {
-            signal_hold(unit): codec.encode(codec.SIGNAL, Signal(refs.environment, unit, hold))
-            for unit, hold in sent.items()
-        }
-        specs[refs.signals(run)] = committer.spec(f"nyl: holds of {refs.environment}\n", signals)
+    specs = {refs.run(run): _run_commit(contents, committer) for run, contents in runs.items()}
+    for run, holds_by_unit in holds.items():
+        specs[refs.signals(run)] = _holds_commit(refs.environment, holds_by_unit, committer)
     updates = {update.ref: update for update in run_updates(diverged.work)}
-    for name, commit in zip(specs, diverged.access.writer.write(list(specs.values())), strict=True):
-        updates[name] = RefUpdate(name, commit, None)
-    return [update for name, update in updates.items() if diverged.tips.at(name) is None]
+    new_commits = diverged.access.writer.write(list(specs.values()))
+    for ref, commit in zip(specs, new_commits, strict=True):
+        updates[ref] = RefUpdate(ref, new=commit, expected=None)
+    return [update for ref, update in updates.items() if diverged.tips.at(ref) is None]
 
 
 def push_runs(access: StateAccess, updates: list[RefUpdate]) -> None:
@@ -120,62 +122,73 @@ def _local_commits(access: StateAccess, work: LocalWork, tips: RefTips, ref: str
     """Return a state ref's unpublished commits, oldest first."""
     if ref not in work.ahead:
         return []
-    commits = commits_beyond(access.repository, {ref: work.ahead[ref]}, tips.commits)
-    entries = walk(access, work.ahead[ref], summaries=False)
-    return [next(entries) for _ in commits][::-1]
+    count = len(commits_beyond(access.repository, {ref: work.ahead[ref]}, tips.commits))
+    history = walk(access, work.ahead[ref], summaries=False)
+    newest_first = [next(history) for _ in range(count)]
+    return newest_first[::-1]
 
 
-def _by_run(entries: Iterable[TransitionCommit], environment: str) -> dict[str, list[TransitionCommit]]:
+def _by_run(commits: Iterable[TransitionCommit], environment: str) -> dict[str, list[TransitionCommit]]:
     """Group an environment's commits by run. A run writes a second transition for holds that arrive late."""
     runs: dict[str, list[TransitionCommit]] = {}
-    for entry in entries:
-        if entry.record.trailers[trailers.ENVIRONMENT] == environment:
-            runs.setdefault(entry.record.trailers[trailers.RUN_ID], []).append(entry)
+    for commit in commits:
+        trailers = commit.record.trailers
+        if trailers[commit_message.ENVIRONMENT] == environment:
+            runs.setdefault(trailers[commit_message.RUN_ID], []).append(commit)
     return runs
 
 
 def _local_run(
-    access: StateAccess, own: Mapping[str, Mapping[str, list[TransitionCommit]]], run: str, base: str
+    access: StateAccess, run: str, desired: list[TransitionCommit], observed: list[TransitionCommit], base: str
 ) -> LocalRun:
-    desired = own[access.refs.desired].get(run, [])
-    observed = own[access.refs.observed].get(run, [])
     first = (desired or observed)[0]
-    values = first.record.trailers
-    read_desired = values[trailers.READ_DESIRED]
-    read_observed = values[trailers.READ_OBSERVED]
-    before = access.snapshot_at(
-        _parent(access, desired[0]) if desired else read_desired,
-        _parent(access, observed[0]) if observed else read_observed,
-        _LOCAL_COPY,
-    )
-    after = access.snapshot_at(
-        desired[-1].commit if desired else read_desired, observed[-1].commit if observed else read_observed, _LOCAL_COPY
-    )
-    is_chosen = trailers.has_source_override(access.message(first.commit))
+    trailers = first.record.trailers
+    desired_before, desired_after = _before_and_after(access, desired, trailers[commit_message.READ_DESIRED])
+    observed_before, observed_after = _before_and_after(access, observed, trailers[commit_message.READ_OBSERVED])
+    before = access.snapshot_at(desired_before, observed_before, where=_LOCAL_COPY)
+    after = access.snapshot_at(desired_after, observed_after, where=_LOCAL_COPY)
+    used_source_option = commit_message.has_source_override(access.message(first.commit))
+    author_name = first.author.partition(" <")[0]
     record = RunRecord(
         environment=access.refs.environment,
         run=run,
-        operation=values[trailers.OPERATION],
-        runner=values[trailers.RUNNER],
+        operation=trailers[commit_message.OPERATION],
+        runner=trailers[commit_message.RUNNER],
         state=RunState.FINISHED,
-        source_commit=values.get(trailers.SOURCE_COMMIT, ""),
+        source_commit=trailers.get(commit_message.SOURCE_COMMIT, ""),
         started_at=first.at,
         deadline=first.at,
         read_observed=base,
         location=stored_location(access.refs.location),
-        chosen_by=first.author.partition(" <")[0] if is_chosen else None,
+        chosen_by=author_name if used_source_option else None,
     )
     return LocalRun(record, first.record.headline, before, after)
 
 
-def _parent(access: StateAccess, entry: TransitionCommit) -> str:
-    return access.repository.checked("rev-parse", f"{entry.commit}^").decode().strip()
+def _before_and_after(access: StateAccess, commits: list[TransitionCommit], read_commit: str) -> tuple[str, str]:
+    if not commits:
+        return read_commit, read_commit
+    return _parent(access, commits[0]), commits[-1].commit
 
 
-def _snapshots(ref: RunRef) -> list[str]:
-    """Return the worktree snapshots that a run's units ran from. The run ref keeps them until they are archived."""
-    revisions = sorted({document.source_revision for document in ref.desired.values()})
-    return [commit for revision in revisions if (commit := snapshot_of(revision))]
+def _parent(access: StateAccess, child: TransitionCommit) -> str:
+    return access.repository.checked("rev-parse", f"{child.commit}^").decode().strip()
+
+
+def _run_commit(contents: RunRef, committer: Committer) -> CommitSpec:
+    files = RunLayout().files(Batch(checkpoints=contents.checkpoints, starting=contents.desired))
+    revisions = sorted({document.source_revision for document in contents.desired.values()})
+    # The run ref keeps the worktree snapshots that the units ran from, until they are archived.
+    worktree_commits = [commit for revision in revisions if (commit := snapshot_of(revision))]
+    spec = committer.run(replace(contents.record, local=True), files, parents=worktree_commits)
+    return replace(spec, from_nothing=True)
+
+
+def _holds_commit(environment: str, holds: Mapping[str, Hold], committer: Committer) -> CommitSpec:
+    files = {
+        signal_hold(unit): codec.encode(codec.SIGNAL, Signal(environment, unit, hold)) for unit, hold in holds.items()
+    }
+    return committer.spec(f"nyl: holds of {environment}\n", files)
 
 
 def _not_importable(access: StateAccess, work: LocalWork, tips: RefTips) -> NylError:

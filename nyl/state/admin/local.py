@@ -89,18 +89,21 @@ def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
         return LocalWork(local)
     ahead = {}
     for ref in access.refs.state:
-        commit = local.at(ref)
-        tip = tips.get(ref)
-        if commit is not None and commit != tip and not (tip and is_ancestor(access.repository, commit, [tip])):
-            ahead[ref] = commit
+        local_tip = local.at(ref)
+        remote_tip = tips.get(ref)
+        if local_tip is None or local_tip == remote_tip:
+            continue
+        is_only_behind = remote_tip and is_ancestor(access.repository, local_tip, [remote_tip])
+        if not is_only_behind:
+            ahead[ref] = local_tip
     if local.lease is None and not local.of_runs(RunRefKind.RUNS):
         return LocalWork(local, ahead)
     runs = access.coordination.runs(local, {})
     lease = access.lease(local)
     assessment = assess_lease(lease, runs, access.clock.now(), signalled=frozenset(local.of_runs(RunRefKind.SIGNALS)))
-    if assessment.status is LeaseAvailability.HELD:
-        return LocalWork(local, ahead, assessment, lease, runs)
-    return LocalWork(local, ahead, assessment, lease, {run: runs[run] for run in assessment.dead_runs})
+    if assessment.status is not LeaseAvailability.HELD:
+        runs = {run: runs[run] for run in assessment.dead_runs}
+    return LocalWork(local, ahead, claim=assessment, lease=lease, runs=runs)
 
 
 def check_published(access: StateAccess) -> None:
@@ -110,17 +113,18 @@ def check_published(access: StateAccess) -> None:
     """
     if local_work(access, access.seen.remembered_tips()).is_nothing:
         return
-    found = access.look()
-    access.seen.check(found.commits)
-    work = local_work(access, found.commits)
+    fetched = access.look()
+    access.seen.check(fetched.commits)
+    work = local_work(access, fetched.commits)
     if not work.is_nothing:
         raise unpublished(access.refs, access.remote.description, tuple(work.ahead), tuple(work.runs))
 
 
 def check_no_local_run(refs: StateRefs, work: LocalWork) -> None:
     """Raise NYL-LEASE-HELD if a local run may be alive, or NYL-LEASE-BROKEN if a local break is unrecorded."""
-    if work.claim is not None and (work.claim.status is LeaseAvailability.HELD or breaks_of(work.lease)):
-        raise local_lease_unavailable(refs, work.claim)
+    assessment = work.claim
+    if assessment is not None and (assessment.status is LeaseAvailability.HELD or breaks_of(work.lease)):
+        raise local_lease_unavailable(refs, assessment)
 
 
 def commits_beyond(repository: Repository, tips: Mapping[str, str], known: Mapping[str, str]) -> list[str]:
@@ -164,34 +168,34 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     """
     # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
     remote_tips = access.seen.newest_known_tips()
-    clone = EmbeddedRemote(access.repository)
+    local_refs = EmbeddedRemote(access.repository)
     work = local_work(access, remote_tips)
     # Marker refs remember the local copy's tips, so the next --local run would report the reset as a rewritten history.
     # They are deleted even without work, because the local refs may already have been deleted with Git.
-    marker_deletions = [RefUpdate(ref, None, commit) for ref, commit in local.seen.marker_refs().items()]
+    seen_ref_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
     if work.is_nothing:
-        clone.push(marker_deletions)
+        local_refs.push(seen_ref_deletions)
         return Dropped()
     local.check_movable()
     commits = commits_beyond(access.repository, work.ahead, remote_tips)
     records = [parse_transition(access.message(commit)) for commit in commits]
-    _check_others(access, work, records, request)
-    published = set(access.refs.state) - work.ahead.keys()
-    dropped = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published}
-    kept = f"{_DROPPED}/{access.refs.environment}/{new_id()}"
-    backup = RefUpdate(kept, _write_backup(access, request, dropped), None)
-    work_deletions = [RefUpdate(ref, None, commit) for ref, commit in dropped.items()]
+    _check_other_environments(access, work, records, request)
+    published_refs = set(access.refs.state) - work.ahead.keys()
+    dropped_tips = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published_refs}
+    backup_ref = f"{_DROPPED}/{access.refs.environment}/{new_id()}"
+    backup = RefUpdate(backup_ref, new=_write_backup(access, request, dropped_tips), expected=None)
+    work_deletions = [RefUpdate(ref, new=None, expected=commit) for ref, commit in dropped_tips.items()]
     faults.point("before push of reset")
-    result = clone.push([backup, *work_deletions, *marker_deletions])
+    result = local_refs.push([backup, *work_deletions, *seen_ref_deletions])
     faults.point("after push of reset")
     if not result.accepted:
         raise push_refused(access.refs, result, local.remote.description)
     units = {*_changed_units(records), *_started_units(work)}
-    return Dropped(kept, tuple(commits), tuple(sorted(work.runs)), tuple(sorted(units)))
+    return Dropped(backup_ref, tuple(commits), tuple(sorted(work.runs)), tuple(sorted(units)))
 
 
-def _check_others(
+def _check_other_environments(
     access: StateAccess, work: LocalWork, records: Sequence[TransitionRecord], request: ResetRequest
 ) -> None:
     named = {record.trailers[ENVIRONMENT] for record in records if ENVIRONMENT in record.trailers}
@@ -256,10 +260,11 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     if work.is_nothing:
         await_import(online, request, wait)
         return Published({})
-    before = access.look()
-    access.seen.check(before.commits)
-    if all(before.at(ref) is None for ref in access.refs.state):
-        published = _push_work(access, work, before)
+    fetched = access.look()
+    access.seen.check(fetched.commits)
+    remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
+    if remote_has_no_state:
+        published = _push_work(access, work, fetched)
     else:
         session = online.take(request, wait)
         try:
@@ -289,25 +294,26 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     refs = access.refs
     tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
     work = local_work(access, tips)
-    if not all(is_ancestor(access.repository, tips[ref], [commit]) for ref, commit in work.ahead.items()):
+    is_fast_forward = all(is_ancestor(access.repository, tips[ref], [commit]) for ref, commit in work.ahead.items())
+    if not is_fast_forward:
         return Published(tips, has_diverged=True)
-    return Published(tips) if work.is_nothing else _push_work(access, work, RefTips(refs, tips))
+    if work.is_nothing:
+        return Published(tips)
+    return _push_work(access, work, RefTips(refs, tips))
 
 
 def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Published:
     refs = access.refs
     check_no_local_run(refs, work)
     runs = tuple(sorted(work.runs))
-    updates = [
-        *(RefUpdate(ref, commit, before.at(ref)) for ref, commit in work.ahead.items()),
-        *run_updates(work),
-    ]
+    updates = [RefUpdate(ref, new=commit, expected=before.at(ref)) for ref, commit in work.ahead.items()]
+    updates += run_updates(work)
     commits = tuple(commits_beyond(access.repository, work.ahead, before.commits))
     result = access.push(updates, "local work")
     tips = {**before.commits, **work.ahead}
     if not result.accepted:
-        found = access.look()
-        if any(found.at(update.ref) != update.new for update in updates):
+        after = access.look()
+        if any(after.at(update.ref) != update.new for update in updates):
             raise push_refused(refs, result, access.remote.description)
     access.seen.remember(work.ahead)
     return Published({ref: tips[ref] for ref in refs.state if ref in tips}, commits, runs)
@@ -332,10 +338,10 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:
     """Delete published local refs unless they moved or are checked out. Remaining copies are harmless."""
-    clone = EmbeddedRemote(access.repository)
-    busy = clone.checked_out(access.refs.state)
-    updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in busy]
+    local_refs = EmbeddedRemote(access.repository)
+    checked_out = local_refs.checked_out(access.refs.state)
+    updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in checked_out]
     try:
-        clone.push(updates)
+        local_refs.push(updates)
     except NylError:
         return

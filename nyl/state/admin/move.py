@@ -43,16 +43,16 @@ def copy_state(
     refs = target.refs
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     target.fetch_history(*tips.state)
-    copied = _is_copy(source, target, tips, snapshot)
-    if not copied:
-        if _has_arrived(target, tips, snapshot):
+    is_mirror = _is_mirror(source, target, tips, snapshot)
+    if not is_mirror:
+        if _is_already_copied(target, tips, snapshot):
             return {ref: tips.commits[ref] for ref in refs.state}
         check_free(target, tips)
     evidence = {refs.evidence(run): ref.commit for run, ref in snapshot.evidence.items()}
     for commit in dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit, *evidence.values())):
-        hand_over(commit, source.repository, target.repository)
-    before = {} if copied else tips.commits
-    commits = _write(source, target, before, snapshot, arrival)
+        hand_over(commit, giver=source.repository, taker=target.repository)
+    tips_to_build_on = {} if is_mirror else tips.commits
+    commits = _write_move_commits(source, target, tips_to_build_on, snapshot, arrival)
     updates = [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()]
     updates += [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in evidence.items()]
     return _push(target, updates, commits)
@@ -70,23 +70,25 @@ def copy_renamed(
     halves = _halves(target, snapshot)
     target.check_unclaimed(tips)
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
-    files = {ref: FileChanges() for ref in target.refs.state}
+    files_by_ref = {ref: FileChanges() for ref in target.refs.state}
     rewritten = (desired_files(paths, renamed), observed_files(paths, renamed, snapshot))
-    for half, documents in zip(halves, rewritten, strict=True):
-        hand_over(half.commit, source.repository, target.repository)
-        files[half.ref] |= _files(source, target, half) | documents | record_files(paths, renamed)
+    for half, rewritten_files in zip(halves, rewritten, strict=True):
+        hand_over(half.commit, giver=source.repository, taker=target.repository)
+        files_by_ref[half.ref] |= _files(source, target, half)
+        files_by_ref[half.ref] |= rewritten_files | record_files(paths, renamed)
     message = format_transition(renamed.headline, renamed.summary, renamed.trailers)
     specs = []
-    for ref, wanted in files.items():
+    for ref, new_files in files_by_ref.items():
         tip = tips.at(ref)
-        stale = _replaceable_files(target, tips, tip, wanted) if tip else []
-        parents = dict.fromkeys([*([tip] if tip else []), *(half.commit for half in halves if half.ref == ref)])
-        specs.append(committer.spec(message, dict.fromkeys(stale) | wanted, tuple(parents), from_nothing=tip is None))
-    commits = dict(zip(files, target.writer.write(specs), strict=True))
+        old_paths = _replaceable_files(target, tips, tip, new_files) if tip else []
+        deletions: FileChanges = dict.fromkeys(old_paths, None)
+        parents = _parents(tip, [half for half in halves if half.ref == ref])
+        specs.append(committer.spec(message, deletions | new_files, parents, from_nothing=tip is None))
+    commits = dict(zip(files_by_ref, target.writer.write(specs), strict=True))
     return _push(target, [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()], commits)
 
 
-def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, wanted: FileChanges) -> list[str]:
+def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: FileChanges) -> list[str]:
     """Return the files of a state that is empty, was moved away, or is the copy from an interrupted attempt.
 
     Raises NYL-STATE-EXISTS for any other state.
@@ -99,11 +101,10 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, wanted: Fil
             check_free(target, tips)
     elif record.moved is None:
         contents = target.documents.contents(tree.values())
-        differs = any(
-            contents[tree[path]] != wanted.get(path) for path in tree.keys() - {paths.state, paths.environment}
-        )
+        compared_paths = tree.keys() - {paths.state, paths.environment}
+        has_other_results = any(contents[tree[path]] != new_files.get(path) for path in compared_paths)
         name = target.refs.environment
-        if differs or record.environment != name or tips.of_runs(RunRefKind.RUNS):
+        if has_other_results or record.environment != name or tips.of_runs(RunRefKind.RUNS):
             raise NylError(
                 Code.STATE_EXISTS,
                 f"The state of {record.environment} on {' and '.join(target.refs.state)} is already in use.",
@@ -120,8 +121,8 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, wanted: Fil
 def _push(target: StateAccess, updates: list[RefUpdate], commits: dict[str, str]) -> dict[str, str]:
     result = target.push(updates, "moved state")
     if not result.accepted:
-        now = target.look()
-        if any(now.at(ref) != commit for ref, commit in commits.items()):
+        after = target.look()
+        if any(after.at(ref) != commit for ref, commit in commits.items()):
             raise push_refused(target.refs, result, target.remote.description)
     target.seen.remember(commits)
     return commits
@@ -134,45 +135,45 @@ def _check_distinct(source: StateAccess, target: StateAccess, snapshot: StateSna
     earlier copy can have it. Raises NYL-LEASE-LOST if the source no longer has it.
     """
     refs = target.refs
-    lease = source.refs.lease
-    held = snapshot.lease_commit
+    lease_ref = source.refs.lease
     if set(refs.state).isdisjoint(source.refs.state):
         return
-    if target.remote.list(lease).get(lease) != held:
-        # Query the source last: if it has the lease now, it also had it when the target did not.
-        if source.remote.list(lease).get(lease) != held:
-            raise lease_lost(source.refs, snapshot.lease.run if snapshot.lease else "", saved=False)
-        return
-    environment = refs.environment
-    where = f"{' and '.join(refs.state)} of {target.remote.description}"
-    raise NylError(
-        Code.STATE_EXISTS,
-        f"The state of {environment} is already at the destination: {where}.",
-        f"set `spec.state` of Environment {environment} to the new location, then run the command again; if the "
-        "destination mirrors this repository, stop the mirroring first",
-        environment=environment,
-    )
+    target_has_lease = target.remote.list(lease_ref).get(lease_ref) == snapshot.lease_commit
+    if target_has_lease:
+        environment = refs.environment
+        where = f"{' and '.join(refs.state)} of {target.remote.description}"
+        raise NylError(
+            Code.STATE_EXISTS,
+            f"The state of {environment} is already at the destination: {where}.",
+            f"set `spec.state` of Environment {environment} to the new location, then run the command again; if the "
+            "destination mirrors this repository, stop the mirroring first",
+            environment=environment,
+        )
+    # Query the source last: if it has the lease now, it also had it when the target did not.
+    source_has_lease = source.remote.list(lease_ref).get(lease_ref) == snapshot.lease_commit
+    if not source_has_lease:
+        raise lease_lost(source.refs, snapshot.lease.run if snapshot.lease else "", saved=False)
 
 
-def _is_copy(source: StateAccess, target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
+def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
     """Check whether the target's tips are all in the source's history."""
 
     def is_contained(half: _Half) -> bool:
         tip = tips.at(half.ref)
         if tip is None or source.repository.resolve(tip) is None:
             return False
-        return source.seen.contains(half.commit, tip)
+        return source.seen.contains(half.commit, ancestor=tip)
 
     return all(map(is_contained, _halves(target, snapshot)))
 
 
-def _has_arrived(target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
+def _is_already_copied(target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
     """Check whether the target has a state that descends from this snapshot."""
     for half in _halves(target, snapshot):
         tip = tips.at(half.ref)
         if tip is None or target.documents.find(tip, target.paths.state) is None:
             return False
-        if target.repository.resolve(half.commit) is None or not target.seen.contains(tip, half.commit):
+        if target.repository.resolve(half.commit) is None or not target.seen.contains(tip, ancestor=half.commit):
             return False
     return True
 
@@ -192,19 +193,24 @@ def _halves(target: StateAccess, snapshot: StateSnapshot) -> tuple[_Half, _Half]
     )
 
 
-def _write(
+def _write_move_commits(
     source: StateAccess, target: StateAccess, tips: Mapping[str, str], snapshot: StateSnapshot, arrival: MoveCommit
 ) -> dict[str, str]:
     """Write the arrival commits on top of `tips`; a ref without a tip starts from an empty tree."""
     specs = []
     for ref in target.refs.state:
         halves = [half for half in _halves(target, snapshot) if half.ref == ref]
-        before = tips.get(ref)
+        tip = tips.get(ref)
         files = {path: content for half in halves for path, content in _files(source, target, half).items()}
         files[target.paths.state] = codec.encode(codec.STATE_RECORD, arrival.record)
-        parents = tuple(dict.fromkeys([*([before] if before else []), *(half.commit for half in halves)]))
-        specs.append(arrival.committer.spec(arrival.message, files, parents, from_nothing=before is None))
+        specs.append(arrival.committer.spec(arrival.message, files, _parents(tip, halves), from_nothing=tip is None))
     return dict(zip(target.refs.state, target.writer.write(specs), strict=True))
+
+
+def _parents(target_tip: str | None, halves: list[_Half]) -> tuple[str, ...]:
+    parents = [target_tip] if target_tip else []
+    parents += [half.commit for half in halves]
+    return tuple(dict.fromkeys(parents))
 
 
 def _files(source: StateAccess, target: StateAccess, half: _Half) -> FileChanges:

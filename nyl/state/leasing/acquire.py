@@ -12,6 +12,7 @@ from msgspec import Struct, field
 
 from nyl.core.clock import Backoff, Instant, attempts, pause
 from nyl.core.ids import new_nonce
+from nyl.core.structs import replace
 from nyl.git.config import Identity
 from nyl.git.remote.remotes import Remote
 from nyl.git.updates import PushResult, RefUpdate
@@ -115,7 +116,7 @@ def take(access: StateAccess, request: RunRequest, wait: timedelta | None) -> Gr
     Raises NYL-LEASE-HELD for a live run, NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED for an unimported run, and
     NYL-PUSH-REFUSED if the remote rejects or hides leases. This run's refs are removed on failure.
     """
-    return _Acquisition(access, request, wait).run()
+    return _Acquisition(access, request, wait).acquire()
 
 
 def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers | None = None) -> LeasePush:
@@ -123,27 +124,31 @@ def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers 
     refs = access.refs
     now = access.clock.now()
     replaced = replaced or Leftovers()
-    lease = request.first_lease(refs.environment, now, breaks_of(replaced.lease))
+    lease = request.first_lease(refs.environment, now, taken_over=breaks_of(replaced.lease))
     run = request.first_run(refs.environment, now)
     committer = Committer(request.identity, now)
     parents = (replaced.commit,) if replaced.commit else ()
     lease_commit, run_tip = access.writer.write(
         [committer.lease(lease, parents), committer.first_run(run, request.archive)]
     )
-    updates = [RefUpdate(refs.lease, lease_commit, replaced.commit), *replaced.tidying]
-    # The signals ref exists from the start, so that each checkpoint can assert that no hold has moved it.
+    updates = [RefUpdate(refs.lease, new=lease_commit, expected=replaced.commit), *replaced.tidying]
+    position = Position(lease, run, lease_commit, run_tip, run_commit=None, signals_commit=None)
     if request.keeps_run_ref:
-        updates += [RefUpdate(ref, run_tip, None) for ref in (refs.run(request.run), refs.signals(request.run))]
-    kept = run_tip if request.keeps_run_ref else None
-    return LeasePush(access, committer, Position(lease, run, lease_commit, run_tip, kept, kept), tuple(updates))
+        updates.append(RefUpdate(refs.run(request.run), new=run_tip, expected=None))
+        # The signals ref exists from the start, so that each checkpoint can assert that no hold has moved it.
+        updates.append(RefUpdate(refs.signals(request.run), new=run_tip, expected=None))
+        position = replace(position, run_commit=run_tip, signals_commit=run_tip)
+    return LeasePush(access, committer, position, tuple(updates))
 
 
-def _has_expired(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
+def _depends_on_clock(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
     """Check whether a deadline is the only reason to consider a run dead."""
     if lease is not None and lease.state is not LeaseState.HELD:
         return False
     deadlines = [ref.record.deadline for ref in runs.values() if ref.record.state is RunState.RUNNING]
-    return any(deadline <= now for deadline in (*deadlines, *([lease.deadline] if lease else [])))
+    if lease:
+        deadlines.append(lease.deadline)
+    return any(deadline <= now for deadline in deadlines)
 
 
 class _Acquisition:
@@ -151,84 +156,106 @@ class _Acquisition:
         self._access = access
         self._request = request
         self._wait = wait
-        self._until = access.clock.monotonic() + (wait.total_seconds() if wait else 0.0)
-        self._runs: dict[str, RunRef] = {}
+        self._wait_deadline = access.clock.monotonic() + (wait.total_seconds() if wait else 0.0)
+        self._known_runs: dict[str, RunRef] = {}
         self._refusals = 0
-        self._retries = attempts(access.clock.sleep, None)
-        next(self._retries)  # The first attempt has no pause.
+        self._retry_pauses = attempts(access.clock.sleep, limit=None)
+        next(self._retry_pauses)  # The first attempt has no pause.
 
-    def run(self) -> Grant:
+    def acquire(self) -> Grant:
         request = self._request
         replaced = Leftovers()
         while True:
             if request.given_up():
                 raise operation_cancelled(self._access.refs.environment, request.operation)
-            push = request.handover.claim(request.run) or prepare_lease(self._access, request, replaced)
+            push = request.handover.claim(request.run)
+            if push is None:
+                push = prepare_lease(self._access, request, replaced)
             position = push.position
-            self._runs[request.run] = RunRef(position.run_tip, position.run)
-            result, tips = self._push(push)
-            if tips.lease == position.lease_commit:
+            self._known_runs[request.run] = RunRef(commit=position.run_tip, record=position.run)
+            result, tips = self._push_and_fetch(push)
+            has_lease = tips.lease == position.lease_commit
+            if has_lease:
                 grant = self._grant_or_withdraw(position, tips, replaced)
                 if grant is not None:
                     return grant
-                replaced = self._wait_until_available(self._access.look())
-                continue
-            self._withdraw_run(tips, position)
-            # The remote accepted the lease but does not list it. Other runs could not see it either.
-            if result.accepted and tips.lease is None:
-                withdraw(self._access, self._committer, position, self._runs)
-                raise coordination_hidden(self._access.refs)
-            if tips.lease == replaced.commit:
-                self._count_refusal(result)
+                tips = self._access.look()
             else:
-                self._refusals = 0
+                self._handle_failed_push(position, result, tips, expected_lease=replaced.commit)
             replaced = self._wait_until_available(tips)
 
     @property
     def _committer(self) -> Committer:
         return Committer(self._request.identity, self._access.clock.now())
 
-    def _push(self, push: LeasePush) -> tuple[PushResult, RefTips]:
+    def _push_and_fetch(self, push: LeasePush) -> tuple[PushResult, RefTips]:
         """Push and fetch. Withdraw if the outcome cannot be determined."""
         try:
-            return push.result or self._access.push(push.updates, "lease"), self._access.look()
+            result = push.result or self._access.push(push.updates, "lease")
+            return result, self._access.look()
         except BaseException:
-            withdraw_quietly(self._access, self._committer, push.position, self._runs)
+            withdraw_quietly(self._access, self._committer, push.position, self._known_runs)
             raise
+
+    def _handle_failed_push(
+        self, position: Position, result: PushResult, tips: RefTips, *, expected_lease: str | None
+    ) -> None:
+        self._delete_run_refs(tips, position)
+        # The remote accepted the lease but does not list it. Other runs could not see it either.
+        if result.accepted and tips.lease is None:
+            withdraw(self._access, self._committer, position, self._known_runs)
+            raise coordination_hidden(self._access.refs)
+        has_lease_moved = tips.lease != expected_lease
+        if has_lease_moved:
+            self._refusals = 0
+            return
+        limit = _RACE_RETRIES if result.outpaced else _REJECTION_RETRIES
+        if self._refusals >= limit or not result.answered:
+            raise push_refused(self._access.refs, result, self._access.remote.description)
+        self._refusals += 1
+        next(self._retry_pauses)
+
+    def _delete_run_refs(self, tips: RefTips, position: Position) -> None:
+        """Delete this run's refs if the remote accepted them but rejected the lease."""
+        refs = self._access.refs
+        commit = position.run_commit
+        existing = [ref for ref in (refs.run(self._request.run), refs.signals(self._request.run)) if tips.at(ref)]
+        if existing and commit is not None:
+            self._access.push([RefUpdate(ref, new=None, expected=commit) for ref in existing], "withdrawal")
 
     def _grant_or_withdraw(self, position: Position, tips: RefTips, replaced: Leftovers) -> Grant | None:
         try:
             grant = self._grant(position, tips, replaced)
         except BaseException:
-            withdraw_quietly(self._access, self._committer, position, self._runs)
+            withdraw_quietly(self._access, self._committer, position, self._known_runs)
             raise
         if grant is None:
-            withdraw(self._access, self._committer, position, self._runs)
+            withdraw(self._access, self._committer, position, self._known_runs)
         return grant
 
     def _grant(self, position: Position, tips: RefTips, replaced: Leftovers) -> Grant | None:
         """Return the grant, or None if run refs without a lease block it."""
-        assessment, runs, holds = self._read_status(tips, replaced.lease)
+        assessment, other_runs, holds = self._read_status(tips, replaced.lease)
         if not self._is_available(assessment):
             return None
-        known = set(replaced.tidying)
-        tidying = [
-            update for update in leftovers(tips, replaced.lease, assessment, holds).tidying if update not in known
-        ]
-        if tidying:
-            self._access.push(tidying, "tidying")
-        return Grant(position, tips, {run: runs[run] for run in assessment.dead_runs}, holds, replaced.lease)
+        already_pushed = set(replaced.tidying)
+        deletions = leftovers(tips, replaced.lease, assessment, signalled=holds).tidying
+        remaining_deletions = [update for update in deletions if update not in already_pushed]
+        if remaining_deletions:
+            self._access.push(remaining_deletions, "tidying")
+        runs_to_import = {run: other_runs[run] for run in assessment.dead_runs}
+        return Grant(position, tips, runs=runs_to_import, holds=holds, replaced=replaced.lease)
 
     def _wait_until_available(self, tips: RefTips) -> Leftovers:
         """Wait until the lease can be taken, and return the refs to replace."""
-        for attempt in attempts(self._pause, None, _POLLING):
+        for attempt in attempts(self._pause, limit=None, backoff=_POLLING):
             if attempt > 1:
                 tips = self._access.look()
             lease = self._access.lease(tips)
             assessment, _, holds = self._read_status(tips, lease)
             if self._is_available(assessment):
-                return leftovers(tips, lease, assessment, holds)
-            if self._access.clock.monotonic() >= self._until:
+                return leftovers(tips, lease, assessment, signalled=holds)
+            if self._access.clock.monotonic() >= self._wait_deadline:
                 break
             self._report_wait(assessment)
         raise lease_unavailable(tips, assessment, self._wait)
@@ -236,25 +263,25 @@ class _Acquisition:
     def _pause(self, seconds: float) -> None:
         clock = self._access.clock
         self._access.fetcher.invalidate()  # the wait can outdate the fetches from other repositories
-        if not pause(clock, min(seconds, self._until - clock.monotonic()), self._request.given_up):
+        if not pause(clock, min(seconds, self._wait_deadline - clock.monotonic()), self._request.given_up):
             raise lease_wait_cancelled(self._access.refs)
 
     def _read_status(
         self, tips: RefTips, lease: Lease | None
     ) -> tuple[LeaseAssessment, dict[str, RunRef], dict[str, dict[str, Hold]]]:
         """Return the lease status, the other runs, and the unrecorded holds."""
-        own = self._request.run
-        coordination = self._access.coordination
+        own_run = self._request.run
+        reader = self._access.coordination
         now = self._access.clock.now()
-        self._runs = coordination.runs(tips, self._runs)
-        runs = {run: ref for run, ref in self._runs.items() if run != own}
+        self._known_runs = reader.runs(tips, self._known_runs)
+        other_runs = {run: ref for run, ref in self._known_runs.items() if run != own_run}
         # Reading the server's time costs a round trip, so it is read only when a deadline decides.
-        if _has_expired(lease, runs, now):
+        if _depends_on_clock(lease, other_runs, now):
             now += -self._clock_lead
-        signals = {run: at for run, at in tips.of_runs(RunRefKind.SIGNALS).items() if run != own}
-        alive = runs.keys() - dead_runs(lease, runs, now)
-        holds = coordination.unrecorded_holds(signals, lease, alive)
-        return assess_lease(lease, runs, now, frozenset(holds)), runs, holds
+        signals_tips = {run: commit for run, commit in tips.of_runs(RunRefKind.SIGNALS).items() if run != own_run}
+        live_runs = other_runs.keys() - dead_runs(lease, other_runs, now)
+        holds = reader.unrecorded_holds(signals_tips, lease, live_runs)
+        return assess_lease(lease, other_runs, now, signalled=frozenset(holds)), other_runs, holds
 
     @cached_property
     def _clock_lead(self) -> timedelta:
@@ -273,14 +300,6 @@ class _Acquisition:
     def _is_available(self, assessment: LeaseAssessment) -> bool:
         return assessment.importable if self._request.imports else assessment.free
 
-    def _count_refusal(self, result: PushResult) -> None:
-        """Pause after a push that failed without the lease moving, or raise if it keeps failing."""
-        limit = _RACE_RETRIES if result.outpaced else _REJECTION_RETRIES
-        if self._refusals >= limit or not result.answered:
-            raise push_refused(self._access.refs, result, self._access.remote.description)
-        self._refusals += 1
-        next(self._retries)
-
     def _report_wait(self, assessment: LeaseAssessment) -> None:
         if assessment.holder is not None:
             holder = assessment.holder
@@ -288,11 +307,3 @@ class _Acquisition:
             end = f"to release {environment}" if assessment.status is LeaseAvailability.HELD else "to be imported"
             who = f"run {holder.run} ({holder.operation}) by {holder.runner}"
             self._access.on_wait(f"waiting for {who} of {environment} {end}")
-
-    def _withdraw_run(self, tips: RefTips, position: Position) -> None:
-        """Delete this run's refs if the remote accepted them but rejected the lease."""
-        refs = self._access.refs
-        commit = position.run_commit
-        own = [ref for ref in (refs.run(self._request.run), refs.signals(self._request.run)) if tips.at(ref)]
-        if own and commit is not None:
-            self._access.push([RefUpdate(ref, None, commit) for ref in own], "withdrawal")

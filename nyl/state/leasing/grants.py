@@ -75,14 +75,14 @@ class Handover(Struct):
         """Push the updates that release a lease, together with the next lease if there is one."""
         prepare = self.prepare_next
         self.prepare_next = None
-        following = prepare() if prepare else None
-        if following is None:
+        next_push = prepare() if prepare else None
+        if next_push is None:
             return access.push(updates, "release")
         # Remember the lease before pushing it: if the response is lost, it must still be confirmed or withdrawn.
-        self._sent = following
-        result = access.push([*updates, *following.updates], "release")
+        self._sent = next_push
+        result = access.push([*updates, *next_push.updates], "release")
         if result.accepted:
-            self._sent = replace(following, result=result)
+            self._sent = replace(next_push, result=result)
         elif result.answered and result.tries == 1:
             # The push is atomic, so neither part took effect. After several tries, an earlier one might have.
             self._sent = None
@@ -91,7 +91,8 @@ class Handover(Struct):
 
     def claim(self, run: str) -> LeasePush | None:
         """Return the push that was sent for a run, if any. The caller becomes responsible for its refs."""
-        if self._sent is None or self._sent.position.run.run != run:
+        sent_for = self._sent.position.run.run if self._sent is not None else None
+        if sent_for != run:
             self.withdraw()
         sent = self._sent
         self._sent = None
@@ -102,7 +103,7 @@ class Handover(Struct):
         sent = self._sent
         self._sent = None
         if sent is not None:
-            withdraw_quietly(sent.access, sent.committer, sent.position, {})
+            withdraw_quietly(sent.access, sent.committer, sent.position, runs={})
 
 
 class Leftovers(Struct, frozen=True):
@@ -128,16 +129,13 @@ class Consumed(Struct, frozen=True):
     @classmethod
     def of(cls, grant: Grant, consumption: Consumption) -> "Consumed":
         """Select the refs of the imported runs, and the signals refs of runs that left only holds."""
-        signals = grant.tips.of_runs(RunRefKind.SIGNALS)
-        evidence = grant.tips.of_runs(RunRefKind.EVIDENCE)
+        signals_tips = grant.tips.of_runs(RunRefKind.SIGNALS)
+        evidence_tips = grant.tips.of_runs(RunRefKind.EVIDENCE)
         runs = {run: grant.runs[run].commit for run in sorted(consumption.runs) if run in grant.runs}
-        only_holds = grant.holds.keys() - grant.runs.keys()
-        return cls(
-            runs=runs,
-            retired=consumption.retired & runs.keys(),
-            signals={run: signals[run] for run in sorted({*runs, *only_holds}) if run in signals},
-            evidence={run: evidence[run] for run in sorted(consumption.evidence) if run in evidence},
-        )
+        runs_with_only_holds = grant.holds.keys() - grant.runs.keys()
+        signals = {run: signals_tips[run] for run in sorted({*runs, *runs_with_only_holds}) if run in signals_tips}
+        evidence = {run: evidence_tips[run] for run in sorted(consumption.evidence) if run in evidence_tips}
+        return cls(runs=runs, retired=consumption.retired & runs.keys(), signals=signals, evidence=evidence)
 
     def __or__(self, other: "Consumed") -> "Consumed":
         return Consumed(
@@ -151,21 +149,18 @@ class Consumed(Struct, frozen=True):
     def updates(self, tips: RefTips) -> list[RefUpdate]:
         """Return the updates for the refs that are still at their expected commits."""
         refs = tips.refs
-        signals = {refs.signals(run): commit for run, commit in self.signals.items()}
-        evidence = {refs.evidence(run): commit for run, commit in self.evidence.items() if run not in self.retired}
-        unmoved = {run: commit for run, commit in self.runs.items() if tips.at(refs.run(run)) == commit}
-        return [
-            *(
-                update
-                for run, commit in unmoved.items()
-                for update in _run_ref_removal(tips, run, commit, run in self.retired)
-            ),
-            *(
-                RefUpdate(ref, None, commit)
-                for ref, commit in {**signals, **evidence}.items()
-                if tips.at(ref) == commit
-            ),
-        ]
+        updates: list[RefUpdate] = []
+        for run, commit in self.runs.items():
+            if tips.at(refs.run(run)) == commit:
+                updates += _run_ref_removal(tips, run, commit, retired=run in self.retired)
+        refs_to_delete = {refs.signals(run): commit for run, commit in self.signals.items()}
+        for run, commit in self.evidence.items():
+            if run not in self.retired:
+                refs_to_delete[refs.evidence(run)] = commit
+        for ref, commit in refs_to_delete.items():
+            if tips.at(ref) == commit:
+                updates.append(RefUpdate(ref, new=None, expected=commit))
+        return updates
 
 
 def withdraw_quietly(access: StateAccess, committer: Committer, position: Position, runs: Mapping[str, RunRef]) -> None:
@@ -179,14 +174,17 @@ def withdraw_quietly(access: StateAccess, committer: Committer, position: Positi
 def withdraw(access: StateAccess, committer: Committer, position: Position, runs: Mapping[str, RunRef]) -> None:
     """Remove this run's unused refs. A failed push is retried once without the signals ref."""
     refs = access.refs
-    run = position.run.run
-    updates = [RefUpdate(refs.lease, lease_after(access, committer, position, runs), position.lease_commit)]
+    run_id = position.run.run
+    new_lease_commit = lease_after(access, committer, position, runs)
+    updates = [RefUpdate(refs.lease, new=new_lease_commit, expected=position.lease_commit)]
     if position.run_commit is not None:
-        updates.append(RefUpdate(refs.run(run), None, position.run_commit))
-    signals = [RefUpdate(refs.signals(run), None, position.signals_commit)] if position.signals_commit else []
-    # A hold that was sent in the meantime moves the signals ref, which then has to stay for the next run.
-    if not access.push([*updates, *signals], "withdrawal").accepted and signals:
-        access.push(updates, "withdrawal")
+        updates.append(RefUpdate(refs.run(run_id), new=None, expected=position.run_commit))
+    if position.signals_commit:
+        signals_deletion = RefUpdate(refs.signals(run_id), new=None, expected=position.signals_commit)
+        if access.push([*updates, signals_deletion], "withdrawal").accepted:
+            return
+        # A hold that was sent in the meantime moves the signals ref, which then has to stay for the next run.
+    access.push(updates, "withdrawal")
 
 
 def lease_after(
@@ -200,8 +198,10 @@ def lease_after(
     lease = position.lease
     if not lease.taken_over:
         return None
-    broken = runs.get(lease.taken_over[-1].run)
-    restored = restore_broken_lease(lease, holder_of(broken.record) if broken else None, new_nonce())
+    last_break = lease.taken_over[-1]
+    broken_run = runs.get(last_break.run)
+    original_holder = holder_of(broken_run.record) if broken_run else None
+    restored = restore_broken_lease(lease, original_holder, new_nonce())
     (commit,) = access.writer.write([committer.lease(restored, (position.lease_commit,))])
     return commit
 
@@ -209,22 +209,28 @@ def lease_after(
 @renamed(sighting="tips")
 def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signalled: Iterable[str]) -> Leftovers:
     """Return the refs to replace and delete. Runs in `signalled` have unrecorded holds and keep their signals ref."""
-    signals = tips.of_runs(RunRefKind.SIGNALS)
-    kept = set(signalled)
-    runs = tips.of_runs(RunRefKind.RUNS)
-    stale = {run: runs[run] for run in found.stale_runs}
-    retired = set(lease.retired) & recorded_runs(lease, stale) if lease else set()
-    updates = [
-        update for run, commit in stale.items() for update in _run_ref_removal(tips, run, commit, run in retired)
-    ]
-    received = {run: signals[run] for run in (*stale, *(signals.keys() - runs.keys())) if run in signals}
-    updates += [RefUpdate(tips.refs.signals(run), None, commit) for run, commit in received.items() if run not in kept]
-    return Leftovers(tips.lease, lease, tuple(updates))
+    signals_tips = tips.of_runs(RunRefKind.SIGNALS)
+    runs_with_holds = set(signalled)
+    run_tips = tips.of_runs(RunRefKind.RUNS)
+    stale_tips = {run: run_tips[run] for run in found.stale_runs}
+    retired: set[str] = set()
+    if lease:
+        retired = set(lease.retired) & recorded_runs(lease, stale_tips)
+    updates: list[RefUpdate] = []
+    for run, commit in stale_tips.items():
+        updates += _run_ref_removal(tips, run, commit, retired=run in retired)
+    runs_without_run_ref = signals_tips.keys() - run_tips.keys()
+    for run in (*stale_tips, *runs_without_run_ref):
+        if run in signals_tips and run not in runs_with_holds:
+            updates.append(RefUpdate(tips.refs.signals(run), new=None, expected=signals_tips[run]))
+    return Leftovers(commit=tips.lease, lease=lease, tidying=tuple(updates))
 
 
 @renamed(sighting="tips")
 def _run_ref_removal(tips: RefTips, run: str, commit: str, retired: bool) -> list[RefUpdate]:
     """Return the updates that delete a run ref or, if `retired`, turn it into an evidence ref."""
-    refs = tips.refs
-    kept = [RefUpdate(refs.evidence(run), commit, tips.at(refs.evidence(run)))] if retired else []
-    return [*kept, RefUpdate(refs.run(run), None, commit)]
+    deletion = RefUpdate(tips.refs.run(run), new=None, expected=commit)
+    if not retired:
+        return [deletion]
+    evidence_ref = tips.refs.evidence(run)
+    return [RefUpdate(evidence_ref, new=commit, expected=tips.at(evidence_ref)), deletion]

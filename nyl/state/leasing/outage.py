@@ -43,7 +43,7 @@ RETRY_TIMEOUT = timedelta(minutes=10)
 """How long a run that executes units retries its pushes."""
 
 _BACKOFF = Backoff(first=2.0, longest=60.0, jitter=(0.75, 1.0))
-_UNREACHABLE = frozenset({Code.REMOTE_UNAVAILABLE, Code.FILE_INACCESSIBLE})
+_TRANSIENT_CODES = frozenset({Code.REMOTE_UNAVAILABLE, Code.FILE_INACCESSIBLE})
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 _REFS = "refs/nyl-saved"
@@ -95,7 +95,7 @@ class SavedRun(Struct, frozen=True):
                 unit: replace(from_plain(Checkpoint, plain), artifacts=spec["artifacts"][unit])
                 for unit, plain in spec["checkpoints"].items()
             }
-            run = RunRef("", record, desired, checkpoints)
+            run = RunRef(commit="", record=record, desired=desired, checkpoints=checkpoints)
             return cls(run, Instant.parse(spec["stateInitializedAt"]), bool(spec["local"]))
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError, Malformed):
             raise _unreadable(origin, "it is incomplete, or is not a saved run of this nyl version") from None
@@ -129,7 +129,7 @@ class Outage:
         self._access = access
         self._timeout = timeout.total_seconds()
         self._cancelled = cancelled
-        self._until = 0.0
+        self._deadline = 0.0
         self.error: NylError | None = None
         """The latest failure, or None if there is no outage."""
 
@@ -144,40 +144,42 @@ class Outage:
         way, and Git does not distinguish them from a rule. `idle` is called repeatedly between attempts.
         """
         clock = self._access.clock
-        for attempt in attempts(partial(self._pause, idle), None, _BACKOFF):
+        for attempt in attempts(partial(self._pause, idle), limit=None, backoff=_BACKOFF):
             if attempt > 1 and self._cancelled():
                 break
             try:
                 return raising_disk_errors(step)
             except NylError as error:
-                if not self._may_pass(error, rejections):
+                if not self._is_transient(error, retry_rejections=rejections):
                     raise
                 if self.error is None:
-                    self._until = clock.monotonic() + self._timeout
+                    self._deadline = clock.monotonic() + self._timeout
                 self.error = error
-            if clock.monotonic() >= self._until or self._cancelled():
+            if clock.monotonic() >= self._deadline or self._cancelled():
                 break
         assert self.error is not None
         raise self.error
 
-    def _may_pass(self, error: NylError, rejections: bool) -> bool:
+    def _is_transient(self, error: NylError, *, retry_rejections: bool) -> bool:
         code = error.diagnostic.code
         if code is Code.GIT_FAILED:
             return "No space left" in error.diagnostic.message or write_problem(self._access.repository) is not None
-        return code in _UNREACHABLE or isinstance(error, PushUnanswered) or (rejections and code is Code.PUSH_REFUSED)
+        if code in _TRANSIENT_CODES or isinstance(error, PushUnanswered):
+            return True
+        return retry_rejections and code is Code.PUSH_REFUSED
 
     def _pause(self, idle: Callable[[], None] | None, seconds: float) -> None:
         assert self.error is not None
-        left = self._until - self._access.clock.monotonic()
+        left = self._deadline - self._access.clock.monotonic()
         reason = self.error.diagnostic.message.partition("\n")[0]
         self._access.on_wait(f"could not record the run; retrying for another {max(left, 0):.0f} s: {reason}")
 
-        def cancelled() -> bool:
+        def call_idle_and_check_cancelled() -> bool:
             if idle is not None:
                 idle()
             return self._cancelled()
 
-        pause(self._access.clock, min(seconds, left), cancelled)
+        pause(self._access.clock, min(seconds, left), call_idle_and_check_cancelled)
 
 
 class SavedRuns:
@@ -193,11 +195,14 @@ class SavedRuns:
         """Write the ref and the file, skipping the locations that are not writable. Replaces `previous`."""
         content = saved.encode()
         run = saved.run.record.run
-        own, *others = dict.fromkeys((*self._paths(run), *(previous.files if previous else ())))
-        files = [path for path in (own, *others) if _write(path, content)]
-        in_clone = self._write_ref(run, content, committer) or own in files
+        paths = self._paths(run)
+        file_in_clone = paths[0]
+        if previous:
+            paths += previous.files
+        files = [path for path in dict.fromkeys(paths) if _write(path, content)]
+        in_clone = self._write_ref(run, content, committer) or file_in_clone in files
         if not files:  # the clone's disk is full, but another file system may have room
-            files = [*_write_temporary(own.name, content)]
+            files = [*_write_temporary(file_in_clone.name, content)]
         return SavedCopy(content, tuple(files), in_clone)
 
     def load(self) -> list[SavedRun]:

@@ -63,24 +63,24 @@ class OwnRefs:
         """Results that have not been pushed."""
         self.unstarted: frozenset[str] = frozenset()
         """Units that did not start, although a failed push may have recorded their start."""
-        self._started: dict[str, DesiredUnit] = {}
-        self._results: dict[str, Checkpoint] = {}
+        self._start_records: dict[str, DesiredUnit] = {}
+        self._pushed_results: dict[str, Checkpoint] = {}
         self._access = access
         self._request = request
-        self._attempts: dict[str, Position] = {}
-        self._recorded = False
+        self._unconfirmed: dict[str, Position] = {}
+        self._has_pushed_progress = False
         self._layout = RunLayout()
 
     @property
     def recorded(self) -> bool:
         """Whether the run has anything that a later run would have to import."""
-        return self._recorded or bool(self.pending)
+        return self._has_pushed_progress or bool(self.pending)
 
     @property
     def received(self) -> dict[str, str]:
         """Run -> the last commit read from this run's signals ref."""
-        at = self.position
-        return {at.run.run: at.signals_commit} if at.signals_commit is not None else {}
+        commit = self.position.signals_commit
+        return {self.position.run.run: commit} if commit is not None else {}
 
     @property
     def committer(self) -> Committer:
@@ -102,28 +102,28 @@ class OwnRefs:
         # Pushing the signals ref to its current commit makes the push fail if new holds have arrived.
         # Git cannot assert that an untouched ref is absent, so a deleted signals ref is recreated.
         signals = before.signals_commit or run_commit
-        position = Position(lease, run, lease_commit, run_commit, run_commit, signals)
+        position = Position(lease, run, lease_commit, run_tip=run_commit, run_commit=run_commit, signals_commit=signals)
         self.attempt(position)
-        self._started.update(batch.starting)
+        self._start_records.update(batch.starting)
         updates = [
-            RefUpdate(refs.lease, lease_commit, before.lease_commit),
-            RefUpdate(refs.run(run.run), run_commit, before.run_commit),
-            RefUpdate(refs.signals(run.run), signals, before.signals_commit),
+            RefUpdate(refs.lease, new=lease_commit, expected=before.lease_commit),
+            RefUpdate(refs.run(run.run), new=run_commit, expected=before.run_commit),
+            RefUpdate(refs.signals(run.run), new=signals, expected=before.signals_commit),
         ]
         return position, self._access.push(updates, "checkpoints")
 
     def attempt(self, position: Position) -> None:
         """Remember a push's intended position in case its response is lost."""
-        self._attempts[position.lease_commit] = position
+        self._unconfirmed[position.lease_commit] = position
 
     def adopt(self, position: Position, recorded: bool = True) -> None:
         """Record that a push succeeded, including the pending results."""
         self.position = position
-        self._recorded = self._recorded or recorded
-        self._results.update(self.pending)
+        self._has_pushed_progress = self._has_pushed_progress or recorded
+        self._pushed_results.update(self.pending)
         self.pending.clear()
         self.unstarted = frozenset()
-        self._attempts.clear()
+        self._unconfirmed.clear()
 
     def proves(self, result: PushResult) -> bool:
         """Check whether the response proves success: the lease moved to a commit that only this run knows."""
@@ -136,7 +136,7 @@ class OwnRefs:
         If the run no longer has the lease, saves the results and raises NYL-LEASE-LOST.
         """
         before = self.position
-        self._find_lease(tips)
+        self._check_lease(tips)
         run_commit = tips.at(self._access.refs.run(self._request.run))
         signals = tips.of_runs(RunRefKind.SIGNALS).get(self._request.run)
         if signals != before.signals_commit:
@@ -147,50 +147,54 @@ class OwnRefs:
     def finish(self) -> Position:
         """Write the run's last commit, marked finished and with all pending results, without pushing it."""
         before = self.position
-        run = self._record(RunState.FINISHED)
-        spec = self.committer.run(run, self._layout.files(Batch(self.pending)), (before.run_tip,))
+        run = self._run_record(RunState.FINISHED)
+        spec = self.committer.run(run, self._layout.files(Batch(checkpoints=self.pending)), (before.run_tip,))
         (run_tip,) = self._access.writer.write([spec])
         return replace(before, run=run, run_tip=run_tip)
 
     def contents(self, state: RunState) -> RunRef:
         """Return the run ref's contents as they will be once the pending results are pushed."""
-        record = self._record(state)
-        checkpoints = self._results | self.pending
-        ran = checkpoints.keys() | record.executing.keys()
-        return RunRef("", record, {unit: start for unit, start in self._started.items() if unit in ran}, checkpoints)
+        record = self._run_record(state)
+        checkpoints = self._pushed_results | self.pending
+        started_units = checkpoints.keys() | record.executing.keys()
+        start_records = {unit: start for unit, start in self._start_records.items() if unit in started_units}
+        return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)
 
-    def _record(self, state: RunState) -> RunRecord:
-        return replace(_apply_batch(self.position, self.pending, Batch(withdrawn=self.unstarted))[0], state=state)
+    def _run_record(self, state: RunState) -> RunRecord:
+        run, _lease = _apply_batch(self.position, self.pending, Batch(withdrawn=self.unstarted))
+        return replace(run, state=state)
 
     @renamed(sighting="tips")
     def lost(self, tips: RefTips) -> Exception:
         """Save the results to the run ref and return the NYL-LEASE-LOST error."""
-        return lease_lost(self._access.refs, self._request.run, self._save(tips))
+        return lease_lost(self._access.refs, self._request.run, saved=self._save_results(tips))
 
-    def _find_lease(self, tips: RefTips) -> None:
+    def _check_lease(self, tips: RefTips) -> None:
         if tips.lease == self.position.lease_commit:
             return
         # The lease has moved. It is still this run's if an earlier push succeeded and only its response was lost.
-        own = self._attempts.get(tips.lease or "")
-        if own is None:
+        reached = self._unconfirmed.get(tips.lease or "")
+        if reached is None:
             raise self.lost(tips)
-        self.position = own
-        self._recorded = True
+        self.position = reached
+        self._has_pushed_progress = True
 
-    def _save(self, tips: RefTips) -> bool:
+    def _save_results(self, tips: RefTips) -> bool:
         """Push the results, marked finished, and return whether they are saved. Imported results are not restored."""
         ref = self._access.refs.run(self._request.run)
         if not self.recorded:
-            self._delete_empty(ref, tips)
-        if not self.recorded or (tips.at(ref) is None and not self.pending):
+            self._delete_empty_run_ref(ref, tips)
             return False
-        at = self.position
-        if not self.pending and at.run.state is RunState.FINISHED and tips.at(ref) == at.run_tip:
-            return True
+        if not self.pending:
+            if tips.at(ref) is None:
+                return False
+            is_marked_finished = self.position.run.state is RunState.FINISHED
+            if is_marked_finished and tips.at(ref) == self.position.run_tip:
+                return True
         for _ in range(_SAVES):
             self._keep_breaks(tips.at(ref))
             finished = self.finish()
-            result = self._access.push([RefUpdate(ref, finished.run_tip, tips.at(ref))], "saved results")
+            result = self._access.push([RefUpdate(ref, new=finished.run_tip, expected=tips.at(ref))], "saved results")
             if not result.accepted:
                 tips = self._access.look()
             if result.accepted or tips.at(ref) == finished.run_tip:
@@ -208,14 +212,17 @@ class OwnRefs:
             return
         self.position = replace(self.position, run=replace(self.position.run, breaks=stored.record.breaks))
 
-    def _delete_empty(self, ref: str, tips: RefTips) -> None:
+    def _delete_empty_run_ref(self, ref: str, tips: RefTips) -> None:
         """Delete an empty run ref, which would otherwise block the environment until its deadline."""
         commit = tips.at(ref)
-        signals = self._access.refs.signals(self._request.run)
-        if commit is not None and commit == self.position.run_commit:
-            received = self.position.signals_commit
-            signal_updates = [RefUpdate(signals, None, received)] if received and tips.at(signals) == received else []
-            self._access.push([RefUpdate(ref, None, commit), *signal_updates], "withdrawal")
+        if commit is None or commit != self.position.run_commit:
+            return
+        deletions = [RefUpdate(ref, new=None, expected=commit)]
+        signals_ref = self._access.refs.signals(self._request.run)
+        signals_commit = self.position.signals_commit
+        if signals_commit and tips.at(signals_ref) == signals_commit:
+            deletions.append(RefUpdate(signals_ref, new=None, expected=signals_commit))
+        self._access.push(deletions, "withdrawal")
 
 
 class LeaseRelease:
@@ -235,80 +242,88 @@ class LeaseRelease:
 
     def leave(self, handover: Handover | None = None) -> Released:
         """Release all refs, or none if new holds have arrived."""
-        seen = dict(self._own.holds)
-        ended = self._end(self._own.position, None, keep_signals=False, handover=handover)
-        return Released(_new_holds(seen, self._own.holds), ended=ended)
+        known_holds = dict(self._own.holds)
+        ended = self._end(self._own.position, keep_run_ref=False, keep_signals=False, handover=handover)
+        return Released(late_holds=_new_holds(known_holds, self._own.holds), ended=ended)
 
     def abandon(self) -> Released:
         """Release all refs after a transition. Holds that it did not record remain for the next importer."""
-        self._end(self._own.position, None, keep_signals=bool(_new_holds(self.reported, self._own.holds)))
+        unrecorded_holds = _new_holds(self.reported, self._own.holds)
+        self._end(self._own.position, keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
     def finish(self) -> Released:
         """Release the lease, but keep the run's holds and its run ref, marked finished."""
-        last = self._own.finish()
-        self._end(last, last.run_tip, keep_signals=bool(self._own.holds))
+        finished = self._own.finish()
+        self._end(finished, keep_run_ref=True, keep_signals=bool(self._own.holds))
         return Released()
 
-    def _end(
-        self, last: Position, run_commit: str | None, keep_signals: bool, handover: Handover | None = None
-    ) -> bool:
+    def _end(self, final: Position, keep_run_ref: bool, keep_signals: bool, handover: Handover | None = None) -> bool:
+        new_run_commit = final.run_tip if keep_run_ref else None
+        is_released = self._push_release(new_run_commit, keep_signals, handover)
+        if is_released:
+            self._own.adopt(final)
+            self.done = True
+        return is_released
+
+    def _push_release(self, new_run_commit: str | None, keep_signals: bool, handover: Handover | None) -> bool:
         """Push the final ref updates. Return False if late holds prevented it."""
         own = self._own
         refusals = 0
         tips = self._grant.tips
-        seen = dict(own.holds)
-        leases = set[str | None]()
+        known_holds = dict(own.holds)
+        sent_lease_commits = set[str | None]()
         for _ in range(_TRIES):
-            lease = lease_after(self._access, own.committer, own.position, self._grant.runs)
-            leases.add(lease)
-            updates = self._updates(lease, run_commit, keep_signals, tips)
+            new_lease_commit = lease_after(self._access, own.committer, own.position, self._grant.runs)
+            sent_lease_commits.add(new_lease_commit)
+            updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals) + self.consumed.updates(tips)
             result = handover.release(self._access, updates) if handover else self._access.push(updates, "release")
             if own.proves(result):
-                break
+                return True
             tips = self._access.look()
-            if self._is_released(tips, run_commit, leases):
-                break
-            refusals = 0 if own.catch_up(tips) else refusals + 1
-            # Deleting the signals ref now would lose the new holds, so the run has to record them first.
-            if own.holds != seen and run_commit is None and not keep_signals:
-                return False
-            keep_signals = keep_signals or own.holds != seen
+            if self._is_released(tips, new_run_commit, sent_lease_commits):
+                return True
+            have_refs_moved = own.catch_up(tips)
+            if own.holds != known_holds and not keep_signals:
+                # Deleting the signals ref now would lose the new holds, so the run has to record them first.
+                if new_run_commit is None:
+                    return False
+                keep_signals = True
+            refusals = 0 if have_refs_moved else refusals + 1
             check_refusals(self._access, refusals, result)
-        else:
-            raise contended(self._access.refs, _TRIES)
-        own.adopt(last)
-        self.done = True
-        return True
+        raise contended(self._access.refs, _TRIES)
 
-    def _is_released(self, tips: RefTips, run_commit: str | None, leases: set[str | None]) -> bool:
+    def _is_released(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
         """Check whether a push succeeded despite a lost response, or the next holder has already cleaned up."""
-        own = self._own.position
-        refs = self._access.refs
-        if self.landed and tips.lease != own.lease_commit:
+        position = self._own.position
+        if self.landed and tips.lease != position.lease_commit:
             return True
-        return tips.lease in leases and tips.at(refs.run(own.run.run)) == run_commit
+        run_ref = self._access.refs.run(position.run.run)
+        return tips.lease in sent_lease_commits and tips.at(run_ref) == new_run_commit
 
-    def _updates(self, lease: str | None, run_commit: str | None, keep_signals: bool, tips: RefTips) -> list[RefUpdate]:
+    def _own_updates(
+        self, new_lease_commit: str | None, new_run_commit: str | None, keep_signals: bool
+    ) -> list[RefUpdate]:
         refs = self._access.refs
-        at = self._own.position
-        updates = [RefUpdate(refs.lease, lease, at.lease_commit)]
-        if at.run_commit is not None or run_commit is not None:
-            updates.append(RefUpdate(refs.run(at.run.run), run_commit, at.run_commit))
-        if at.signals_commit is not None and not keep_signals:
-            updates.append(RefUpdate(refs.signals(at.run.run), None, at.signals_commit))
-        return [*updates, *self.consumed.updates(tips)]
+        position = self._own.position
+        run_id = position.run.run
+        updates = [RefUpdate(refs.lease, new=new_lease_commit, expected=position.lease_commit)]
+        if position.run_commit is not None or new_run_commit is not None:
+            updates.append(RefUpdate(refs.run(run_id), new=new_run_commit, expected=position.run_commit))
+        if position.signals_commit is not None and not keep_signals:
+            updates.append(RefUpdate(refs.signals(run_id), new=None, expected=position.signals_commit))
+        return updates
 
 
 def _apply_batch(before: Position, checkpoints: Mapping[str, Checkpoint], batch: Batch) -> tuple[RunRecord, Lease]:
     deadline = extend_deadline(before.lease.deadline, batch.deadline)
     if batch.shortens and batch.deadline is not None:
         deadline = batch.deadline
-    ended = (set(checkpoints) | batch.withdrawn) - set(batch.starting)
-    executing = {unit: key for unit, key in before.run.executing.items() if unit not in ended}
+    ended_units = (set(checkpoints) | batch.withdrawn) - set(batch.starting)
+    executing = {unit: key for unit, key in before.run.executing.items() if unit not in ended_units}
     executing.update({unit: document.execution_key for unit, document in batch.starting.items()})
-    superseded = batch.withdrawn.union(batch.starting)
-    approvals = {unit: approval for unit, approval in before.run.approvals.items() if unit not in superseded}
+    withdrawn_or_starting = batch.withdrawn.union(batch.starting)
+    approvals = {unit: approval for unit, approval in before.run.approvals.items() if unit not in withdrawn_or_starting}
     approvals.update(batch.approvals)
     return (
         replace(before.run, executing=executing, deadline=deadline, approvals=approvals),
