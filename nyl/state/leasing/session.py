@@ -1,4 +1,23 @@
-"""The operations of a run that holds its lease: checkpoints, the transition commit and release."""
+"""Push a lease holder's checkpoints and its transition commit, and release the lease.
+
+`open_session` takes the lease. A reconcile that deploys `db` then makes these calls, each of which is one push:
+
+    checkpoint    the start record of `db`, to the run ref
+    checkpoint    the result of `db`
+    commit        the transition commit, to the state refs. The lease is now "landed", and blocks no other run
+    release       deletes the lease and the run's refs
+
+A command with no run ref, such as `nyl attest`, calls `conclude`, which commits and releases in one push. `amend`
+writes a transition and keeps the lease. A run that cannot commit calls `cancel`, or `abandon` if it is already
+reporting another error. The next run then imports its results.
+
+`nyl hold` cannot take the lease during a run, so it pushes the hold to the run's "signals ref". That makes the next
+checkpoint or release fail, and the session reads the hold.
+
+A push can succeed although its response is lost. Unless the response proves success, the session therefore fetches the
+refs (`access.look`) and inspects their commits, the `tips`. If no ref has moved, the failure was not a race but a
+"refusal", and `check_refusals` raises an error after a few of them.
+"""
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
@@ -25,9 +44,9 @@ from nyl.state.storage.push import StateMoved, TransitionPush
 from nyl.state.storage.writer import Committer
 
 _TRIES = 5
-"""Push attempts while this run's refs keep moving."""
+"""The number of attempts to push a checkpoint while other writers keep moving this run's refs."""
 _TRANSITION_TRIES = 40
-"""Transition attempts on a contended shared ref; about a minute, including pauses."""
+"""The number of attempts to push a transition to a ref that others keep moving. With pauses, about a minute."""
 
 
 class Session:
@@ -51,8 +70,11 @@ class Session:
         self._access = access
         self._request = request
         self._grant = grant
+        """The result of taking the lease: the fetched tips, and the dead runs and their holds."""
         self._own_refs = OwnRefs(access, request, grant, snapshot)
+        """This run's refs. `position` has their last known commits, and `pending` the results not yet pushed."""
         self._lease_release = LeaseRelease(access, self._own_refs, grant)
+        """The last push. It is prepared with `landed` (a transition was pushed) and `consumed` (refs to delete)."""
         self._outage = Outage(access, request.retry_timeout, request.given_up)
         self.saved: SavedCopy | None = None
         """The local copy of the run, while the remote lacks its results or has not released its lease."""
@@ -82,6 +104,7 @@ class Session:
         clock = self._access.clock
         outage = self._outage
         own_refs.pending.update(batch.checkpoints)
+        # These units do not start unless the push succeeds, although a failed push may record their start.
         own_refs.unstarted |= batch.withdrawn.union(batch.starting)
         if outage.error is not None:
             self._save_locally(RunState.RUNNING)
@@ -103,11 +126,13 @@ class Session:
                 own_refs.pending.update(later)
                 self._save_locally(RunState.RUNNING)
 
+        # Git hosts report some internal errors as rejections, so retry those too if results are at stake.
         outage.retry(push, rejections=bool(own_refs.pending), idle=save_later_results)
         self._end_outage()
         return dict(own_refs.holds)
 
     def _push_batch(self, batch: Batch) -> None:
+        """Push the pending results and the start records. Repeat the push if a hold or another writer came first."""
         own_refs = self._own_refs
         refusals = 0
         for _ in range(_TRIES):
@@ -122,8 +147,9 @@ class Session:
             if not result.answered:
                 self._save_first_copy()
             tips = self._access.look()
-            own_refs_moved = own_refs.catch_up(tips)
-            # The push succeeded, although its response did not show that.
+            own_refs_moved = own_refs.catch_up(tips)  # also reads new holds; may raise NYL-LEASE-LOST
+            # The push succeeded, although its response did not show that. `catch_up` has already updated the position,
+            # so `adopt` only marks the pending results as pushed.
             if tips.lease == position.lease_commit:
                 own_refs.adopt(own_refs.position)
                 return
@@ -136,10 +162,12 @@ class Session:
     ) -> Landed:
         """Write the transition to the state refs and mark the lease `landed`, in one push.
 
-        `archive` lists commits to keep reachable from the observed ref. `results` are not yet checkpointed, and go to
-        the run ref if the push fails. Raises StateMoved if another writer changed this environment's files;
-        NYL-LEASE-LOST; NYL-STATE-DIVERGED; NYL-STATE-CONTENDED; and NYL-PUSH-REFUSED after finishing the run and
-        releasing the lease.
+        Call `release` afterwards. `archive` lists commits to keep reachable from the observed ref. `results` are not
+        yet checkpointed, and go to the run ref if the push fails.
+
+        Raises StateMoved if another writer changed this environment's files, so that the caller must decide again. Also
+        raises NYL-LEASE-LOST, NYL-STATE-DIVERGED and NYL-STATE-CONTENDED. If the remote rejects the push, cancels the
+        run and raises NYL-PUSH-REFUSED.
         """
         self._own_refs.pending.update(results or {})
         transition_push = TransitionPush(
@@ -156,10 +184,11 @@ class Session:
     def amend(self, transition: Transition, archive: tuple[str, ...] = ()) -> None:
         """Write a transition before the first unit starts, keep the lease, and refresh `snapshot`.
 
-        Raises the errors of `commit`.
+        A preview stores its record this way. Raises the errors of `commit`.
         """
         transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
         self._write_transition(transition_push, self._push_for_amend)
+        # `_note_transition` has set this, but the lease is still held and the run continues.
         self._lease_release.landed = False
         tips = self._grant.tips
         new_tips = replace(tips, commits={**tips.commits, **transition_push.tips})
@@ -168,7 +197,7 @@ class Session:
     def conclude(self, transition: Transition, archive: tuple[str, ...] = ()) -> Landed:
         """Write the transition, unless it is empty, and release the lease in the same push.
 
-        For operations without a run ref. Raises the errors of `commit` and `release`.
+        This is for commands without a run ref. Raises the errors of `commit` and `release`.
         """
         if transition.empty:
             self.release(transition.consumes)
@@ -180,21 +209,27 @@ class Session:
         return landed
 
     def release(self, consumes: Consumption | None = None) -> Released:
-        """Delete the lease, this run's refs and the refs of consumed dead runs.
+        """Delete the lease, this run's refs, and the refs of the dead runs that it has imported.
 
-        Pass `consumes` only if there was no transition. A broken lease whose break is still unrecorded is restored.
-        Late holds refresh `snapshot`; see `Released`. Raises NYL-LEASE-LOST, NYL-REMOTE-UNAVAILABLE or
-        NYL-PUSH-REFUSED, except after a transition, when the next operation cleans up instead.
+        The transition lists those dead runs. Without a transition, pass them as `consumes`. If a new hold has arrived,
+        the lease is kept, `snapshot` is refreshed, and the result has `ended=False`. The caller must then commit the
+        hold and release again.
+
+        Raises NYL-LEASE-LOST, NYL-REMOTE-UNAVAILABLE or NYL-PUSH-REFUSED. After a transition, the error is returned
+        instead, and the next operation cleans up.
         """
         lease_release = self._lease_release
         if lease_release.done:
             return Released()
         wrote_transition = lease_release.landed
+        # If this run replaced a broken lease, and no transition has recorded the break, the release restores the broken
+        # lease. The dead runs' refs then stay too.
         has_unrecorded_break = bool(self.lease.taken_over)
         if not wrote_transition and not has_unrecorded_break:
             lease_release.consumed = self._refs_to_delete(consumes or Consumption())
         push_release = partial(lease_release.leave, self._request.handover)
         try:
+            # A landed lease blocks no other run, so only a run without a transition retries during an outage.
             released = raising_disk_errors(push_release) if wrote_transition else self._outage.retry(push_release)
             self._outage.end()
             if not released.ended:
@@ -216,9 +251,9 @@ class Session:
         own_refs.pending.update(batch.checkpoints if batch else {})
         if lease_release.done:
             return Released()
-        if lease_release.landed:
+        if lease_release.landed:  # the results are recorded, so only the refs remain to be deleted
             return lease_release.abandon()
-        lease_release.consumed = Consumed()
+        lease_release.consumed = Consumed()  # no import was recorded, so the dead runs' refs must stay
         if self._outage.error is not None:  # the process may be killed while it waits for the remote
             self._save_locally(RunState.FINISHED)
         try:
@@ -233,9 +268,10 @@ class Session:
         return released
 
     def _release_without_transition(self) -> Released:
+        """Release the lease. If the run has progress or holds to import, keep its run ref and mark it finished."""
         needs_import = self._own_refs.recorded or bool(self._own_refs.holds)
         if not needs_import:
-            released = self._lease_release.leave()
+            released = self._lease_release.leave()  # deletes all refs, or none if a hold has just arrived
             if released.ended:
                 return Released()
         return self._lease_release.finish()
@@ -259,6 +295,7 @@ class Session:
             self._save_locally(RunState.RUNNING)
 
     def _end_outage(self) -> None:
+        """Reset the retry timeout, and delete the local copy of the run."""
         self._outage.end()
         saved = self.saved
         self.saved = None
@@ -266,7 +303,7 @@ class Session:
             self._request.saved_runs.discard(self._request.run, saved.files)
 
     def _with_project(self, transition: Transition) -> Transition:
-        """Update the recorded project together with the source commit, to avoid a separate commit."""
+        """Update the project's path and URL in state.yaml along with the source commit, to avoid a separate commit."""
         record = transition.record or self.snapshot.record
         if self._project is None or transition.environment is None or self._project.is_recorded(record):
             return transition
@@ -284,7 +321,7 @@ class Session:
         return landed
 
     def _push_and_rebase(self, transition_push: TransitionPush, push_once: "_PushOnce") -> Landed:
-        """Push the transition, rebasing it when other writers move a shared ref."""
+        """Push the transition, and rebase it whenever another writer, such as another environment, moves its refs."""
         tips = self._grant.tips
         refusals = 0
         for _ in attempts(self._access.clock.sleep, _TRANSITION_TRIES):
@@ -292,7 +329,7 @@ class Session:
             if self._own_refs.proves(result):
                 return self._note_transition(transition_push, position)
             tips = self._outage.retry(self._access.look)  # never push again before the outcome is known
-            if transition_push.reached(tips):
+            if transition_push.reached(tips):  # the state refs contain its commits
                 return self._note_transition(transition_push, position)
             own_refs_moved = self._own_refs.catch_up(tips)
             state_refs_moved = self._rebase(transition_push, tips)
@@ -308,8 +345,8 @@ class Session:
             successor(self.lease, LeaseState.LANDED),
             taken_over=(),
             consumed=consumed.runs,
-            retired=tuple(sorted(consumed.retired)),
-            received={**consumed.signals, **self._own_refs.received},
+            retired=tuple(sorted(consumed.retired)),  # imported runs whose checkpoints are kept for `nyl recover`
+            received={**consumed.signals, **self._own_refs.received},  # the signals refs whose holds are recorded
         )
         return self._push_with_lease(transition_push, lease, "results")
 
@@ -323,7 +360,7 @@ class Session:
         before = own_refs.position
         (lease_commit,) = transition_push.write(own_refs.committer.lease(lease, (before.lease_commit,)))
         position = replace(before, lease=lease, lease_commit=lease_commit)
-        own_refs.attempt(position)
+        own_refs.attempt(position)  # lets `catch_up` recognise this lease commit if the response is lost
         lease_update = RefUpdate(self._access.refs.lease, lease_commit, before.lease_commit)
         return position, self._access.push([*transition_push.updates(), lease_update], label)
 
@@ -338,19 +375,24 @@ class Session:
         return position, self._access.push(updates, "conclusion")
 
     def _note_transition(self, transition_push: TransitionPush, position: Position) -> Landed:
+        """Update the session after the remote has accepted a transition."""
+        # `recorded` would mean that the push left something on the run ref for a later run to import.
         self._own_refs.adopt(position, recorded=False)
         self._lease_release.landed = True
-        self._lease_release.reported = dict(self._own_refs.holds)
+        self._lease_release.reported = dict(self._own_refs.holds)  # `cancel` keeps any later hold for the next run
         self._access.seen.remember(transition_push.tips)
-        transition_push.remember()
+        transition_push.remember()  # caches the written documents
         return transition_push.landed
 
     def _refs_to_delete(self, consumption: Consumption) -> Consumed:
-        """Return the refs to delete. Only an importer consumes the holds of runs that left nothing else."""
+        """Return the dead runs' refs that `consumption` selects, with their expected commits."""
+        # A dead run may have left only a signals ref. Keep that ref, unless this command imports dead runs and thus
+        # applies their holds.
         grant = self._grant if self._request.imports else replace(self._grant, holds={})
         return Consumed.of(grant, consumption)
 
     def _rebase(self, transition_push: TransitionPush, tips: RefTips) -> bool:
+        """Rebase the transition onto `tips`, and return whether a state ref had moved. Raises StateMoved."""
         try:
             return transition_push.follow(tips)
         except StateMoved:
@@ -363,6 +405,7 @@ class Session:
 
 
 _PushOnce = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
+"""Makes one attempt to push a transition. Returns the run's refs as they are if it succeeded, and Git's response."""
 
 
 def open_session(
@@ -381,10 +424,12 @@ def open_session(
         raise
 
 
-@renamed(sighting="tips")
+@renamed(sighting="tips")  # accepts the keyword of an earlier nyl release
 def snapshot_of(access: StateAccess, grant: Grant, tips: RefTips) -> StateSnapshot:
     """Return the fetched state with the holder's lease, dead runs and holds."""
     run_id = grant.position.run.run
+    # If the state is missing, any lease or run ref suggests that it once existed. This run's own must not count, unless
+    # it replaced an earlier lease.
     found_lease_free = grant.replaced is None
     snapshot = replace(
         access.state(tips, own_run=run_id if found_lease_free else None),

@@ -1,7 +1,17 @@
-"""Act on a lease that another run holds: send it holds (`nyl hold`), or break it (`nyl lease break`).
+"""Act on an environment while another run has its lease.
 
-A live run records the holds that it receives. A broken lease that has no state can also be released here, and a commit
-that changes no file can be written without the lease.
+Suppose that a reconcile of `dev` is running, or its runner has died. These independent functions serve other commands:
+
+* `send_holds` (`nyl hold`) pushes holds to the run's "signals ref". The run reads that ref before it starts a unit or
+  releases the lease, and records the holds.
+* `break_lease` (`nyl lease break`) marks the lease as broken, with a `Break` that says who did it and why. The next run
+  imports the broken run, and records the break in its transition commit. Until then, the lease carries the break.
+* `release_broken` (`nyl recover`) deletes a broken lease if no such import is possible, because the state is missing.
+* `announce` (`nyl attest`) records a failed test without waiting for the lease.
+
+Every push names the expected commit of each ref. Apart from `release_broken`, these functions fetch (`access.look`)
+after a failed push, and try again. If no other writer has moved the ref, the failure was not a race but a "refusal",
+and `access.check_refusals` raises NYL-PUSH-REFUSED after a few in a row.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,10 +42,10 @@ from nyl.state.storage.writer import Committer
 from nyl.state.storage.writer import FileChanges as Files
 
 _BREAK_TRIES = 5
-"""Attempts while the lease keeps moving."""
+"""The number of attempts to break a lease that other writers keep changing."""
 
 _TRIES = 10
-"""Push attempts while other senders keep moving the signals ref."""
+"""The number of attempts to push holds or an announcement to a ref that other writers keep changing."""
 
 
 def break_lease(
@@ -45,10 +55,11 @@ def break_lease(
     check: Callable[[RefTips], None] = lambda _: None,
     run: str | None = None,
 ) -> Lease | None:
-    """Break the lease with a compare-and-swap and return it; None if the environment is not held.
+    """Mark the lease as broken and return it, or return None if the environment is not held.
 
-    Takes two round trips. `check` can reject the break by raising. Raises NYL-LEASE-UNBREAKABLE if it is already
-    broken, or if its holder is not `run`. Without `run`, only the first holder that is found is broken.
+    Takes two round trips. `check` receives the fetched refs, and can reject the break by raising. Raises
+    NYL-LEASE-UNBREAKABLE if the lease is already broken, or if its holder is not `run`. Without `run`, only the first
+    holder that is found is broken.
     """
     refs = access.refs
     tips = access.look()
@@ -72,7 +83,7 @@ def break_lease(
         if _confirms_update(result, refs.lease):
             return broken
         tips = access.look()
-        if tips.lease == broken_commit:
+        if tips.lease == broken_commit:  # the push succeeded, although its response did not show that
             return broken
         refusals = 0 if tips.lease != lease_commit else refusals + 1
         access.check_refusals(refusals, result)
@@ -80,24 +91,28 @@ def break_lease(
 
 
 def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | None) -> tuple[str, ...]:
-    """Delete a broken lease when there is no state to import its run into, and return the runs whose refs remain.
+    """Delete a broken lease without importing its run, so that a missing or moved state can be repaired.
 
-    Those runs are marked expired, and the newest stores the breaks; a run ref is created if there is none. Returns no
-    runs if the lease was not broken. Raises the errors of `take`, and NYL-PUSH-REFUSED if the lease cannot be deleted,
-    which leaves it broken.
+    The dead runs keep their refs, and are imported once there is a state again. The breaks move from the lease to a run
+    record, so that this import still records them.
+
+    Returns the IDs of those runs, or no IDs if the lease was not broken. Raises the errors of `take`, and
+    NYL-PUSH-REFUSED if the lease cannot be deleted, which leaves it broken.
     """
+    # Taking the lease fails if a live run has it. Otherwise the new lease lists the unrecorded breaks in `taken_over`.
     grant = take(access, request, wait)
     now = access.clock.now()
     committer = Committer(request.identity, now)
     was_broken = bool(grant.position.lease.taken_over)
     if not was_broken:
-        withdraw_quietly(access, committer, grant.position, grant.runs)
+        withdraw_quietly(access, committer, grant.position, grant.runs)  # gives up the lease again
         return ()
     records = _records_after_break(grant, now)
     run_updates = _commit_records(access, committer, records, grant.runs)
     lease_deletion = RefUpdate(access.refs.lease, None, grant.position.lease_commit)
     result = access.push([lease_deletion, *run_updates], "release")
-    if not result.accepted:  # a run that is alive after all moved its ref
+    if not result.accepted:
+        # A run that is alive after all may have moved its ref. Leave the run refs as they are.
         result = access.push([lease_deletion], "release")
         if not result.accepted and access.look().lease == grant.position.lease_commit:
             withdraw_quietly(access, committer, grant.position, grant.runs)
@@ -105,7 +120,7 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     return tuple(sorted({*records, *grant.runs}))
 
 
-@renamed(sighting="tips")
+@renamed(sighting="tips")  # accepts the keyword of an earlier nyl release
 def send_holds(access: StateAccess, run: str, holds: Mapping[str, Hold], identity: Identity, tips: RefTips) -> bool:
     """Push holds, by unit, to a run's signals ref, and return whether the run will read or has read them.
 
@@ -117,12 +132,13 @@ def send_holds(access: StateAccess, run: str, holds: Mapping[str, Hold], identit
 
 
 def announce(access: StateAccess, identity: Identity, transition: Transition, snapshot: StateSnapshot) -> Landed:
-    """Write a transition that changes no file, without the lease.
+    """Write a transition commit that has only a message, without taking the lease, and return the commit.
 
-    A run that holds the lease rebases its own transition onto it, as it does for other environments on a shared ref.
-    Raises NYL-PUSH-REFUSED, NYL-STATE-CONTENDED and read errors.
+    `nyl attest` reports a failed test of a commit this way. Since no file changes, a run that holds the lease rebases
+    its own transition onto it, as it does for other environments on a shared ref. Raises NYL-PUSH-REFUSED,
+    NYL-STATE-CONTENDED and read errors.
     """
-    access.check_movable()
+    access.check_movable()  # raises if a state branch is checked out
     committer = Committer(identity, access.clock.now())
     refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
@@ -130,7 +146,7 @@ def announce(access: StateAccess, identity: Identity, transition: Transition, sn
         transition_push.write()
         result = access.push(transition_push.updates(), "announcement")
         tips = access.look()
-        if transition_push.reached(tips):
+        if transition_push.reached(tips):  # the state refs contain the commit
             return transition_push.landed
         before = snapshot
         snapshot = access.state(tips)
@@ -142,6 +158,7 @@ def announce(access: StateAccess, identity: Identity, transition: Transition, sn
 
 
 def _confirms_update(result: PushResult, ref: str) -> bool:
+    """Return whether Git's response shows that this push succeeded and changed `ref`."""
     return result.accepted and result.statuses.get(ref) is RefStatus.MOVED
 
 
@@ -157,14 +174,14 @@ def _held_lease(refs: StateRefs, lease: Lease | None, runs: Mapping[str, RunRef]
     live_runs = runs.keys() - dead_runs(lease, runs, now)
     if not live_runs:
         return None
-    newest_run = max(live_runs)
+    newest_run = max(live_runs)  # run IDs sort by time
     record = runs[newest_run].record
     return Lease(
         environment=refs.environment,
         run=record.run,
         operation=record.operation,
         runner=record.runner,
-        nonce=new_nonce(),
+        nonce=new_nonce(),  # makes the lease commit unique
         state=LeaseState.HELD,
         taken_at=record.started_at,
         deadline=record.deadline,
@@ -194,17 +211,20 @@ def _other_holder_error(refs: StateRefs, run: str, holder: Lease) -> NylError:
 
 
 def _mark_broken(holder: Lease, before: Lease | None, new_break: Break) -> Lease:
-    """Return the holder's lease marked broken, keeping earlier unrecorded breaks."""
+    """Return the holder's lease marked as broken. It keeps the breaks of other runs that `before` carries."""
     earlier = tuple(previous for previous in breaks_of(before) if previous.run != new_break.run)
     return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
 
 
 def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
-    """Return the expired run records by run. The newest stores the breaks."""
+    """Return the dead runs' records that must be rewritten when their broken lease is deleted, by run.
+
+    A run that still looks alive gets the deadline `now`. The newest run also receives the lease's breaks.
+    """
     runs = grant.runs
     records = {run: replace(ref.record, deadline=now) for run, ref in runs.items() if is_live(ref.record, now)}
     if runs:
-        newest_run = max(runs)
+        newest_run = max(runs)  # run IDs sort by time
         newest_record = records.get(newest_run, runs[newest_run].record)
     else:
         newest_record = _record_from_lease(grant, now)
@@ -213,6 +233,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
 
 
 def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
+    """Build a finished record for a previous holder that left no run ref to import, so that it can store the breaks."""
     previous_lease = grant.replaced or grant.position.lease
     own_record = grant.position.run
     return replace(
@@ -229,6 +250,7 @@ def _record_from_lease(grant: Grant, now: Instant) -> RunRecord:
 def _commit_records(
     access: StateAccess, committer: Committer, records: Mapping[str, RunRecord], runs: Mapping[str, RunRef]
 ) -> list[RefUpdate]:
+    """Commit each record on top of its run ref, or as a new one, and return the ref updates to push."""
     parents = {run: ref.commit for run, ref in runs.items()}
     specs = [committer.run(record, {}, (parents[run],) if run in parents else ()) for run, record in records.items()]
     commits = zip(records, access.writer.write(specs), strict=True)
@@ -236,6 +258,16 @@ def _commit_records(
 
 
 class _HoldSender:
+    """Sends holds to one run, and ensures that either the run or the caller records them.
+
+    The run deletes its signals ref once it has recorded the holds. So after each push, the ref is in one of three
+    states:
+
+    * It has the holds. If the run has ended in the meantime, the sender removes them again.
+    * It lacks them although the push succeeded. They were then recorded already.
+    * It lacks them because the push failed. The sender tries again.
+    """
+
     def __init__(self, access: StateAccess, run: str, holds: Mapping[str, Hold], committer: Committer) -> None:
         self._access = access
         self._run = run
@@ -244,6 +276,7 @@ class _HoldSender:
         self._ref = access.refs.signals(run)
 
     def send(self, tips: RefTips) -> bool:
+        """Return True if the holds are delivered, or False if the caller must record them."""
         environment = self._access.refs.environment
         refusals = 0
         files: Files = {
@@ -258,10 +291,11 @@ class _HoldSender:
             result = self._access.push([RefUpdate(self._ref, commit, before)], "hold")
             tips = self._access.look()
             if self._ref_has_holds(tips):
-                # The run may have ended between the check and the push, and would then never read the holds.
+                # The run may have ended between the check and the push, and would then never read the holds. Push
+                # their removal in that case. If they are already gone, a run has recorded them after all.
                 return self._run_will_read(tips) or not self._withdraw(tips)
             if _confirms_update(result, self._ref):
-                return True  # delivered and already consumed
+                return True  # delivered and already recorded
             refusals = 0 if tips.at(self._ref) != before else refusals + 1
             self._access.check_refusals(refusals, result)
         raise contended(self._access.refs, _TRIES)
@@ -280,7 +314,7 @@ class _HoldSender:
         return self._holds.items() <= self._access.holds(tips, self._run).items()
 
     def _withdraw(self, tips: RefTips) -> bool:
-        """Remove the holds. Return False if they were already consumed."""
+        """Remove the holds from the signals ref. Return False if they are no longer there."""
         for _ in attempts(self._access.clock.sleep, _TRIES):
             before = tips.at(self._ref)
             if before is None or not self._ref_has_holds(tips):
@@ -295,6 +329,7 @@ class _HoldSender:
         raise contended(self._access.refs, _TRIES)
 
     def _write(self, files: Files, before: str | None) -> str:
+        """Commit files on top of `before`, without pushing. A file whose content is None is deleted."""
         action = "held" if all(files.values()) else "not held after all"
         message = f"nyl: {', '.join(map(repr, self._holds))} {action}\n"
         parents = (before,) if before else ()

@@ -1,4 +1,14 @@
-"""The documents on coordination refs: leases, run records, checkpoints and signals."""
+"""The documents with which runs coordinate: leases, run records, checkpoints and holds for a live run.
+
+They are on temporary "coordination refs", next to the state's branches. For the environment `dev`, the defaults are:
+
+    refs/nyl/dev/lease           the `Lease`
+    refs/nyl/dev/runs/RUN        the run ref, with a `RunRecord` and a `Checkpoint` for each finished unit
+    refs/nyl/dev/signals/RUN     the "signals ref", with a `Signal` for each hold that `nyl hold` sends to the run
+    refs/nyl/dev/evidence/RUN    the "evidence ref": an imported run's checkpoints, kept for `nyl recover --accept`
+
+In every document, `extra` preserves the fields that this nyl release does not know.
+"""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -14,12 +24,16 @@ from nyl.state.model.documents import Data, Document, Hold, ObservedUnit, StateR
 
 
 class LeaseState(StrEnum):
-    """Whether a lease holds its environment."""
+    """The stage that a lease has reached. It starts as `HELD`."""
 
     HELD = "held"
+    """The run has the lease until its deadline."""
     LANDED = "landed"
+    """The run has pushed its transition commit, and has yet to delete its refs. It blocks no other run."""
     FINISHED = "finished"
+    """The run ended without a transition commit, and its locally saved results were pushed later."""
     BROKEN = "broken"
+    """An operator ran `nyl lease break`. The next run imports the holder, and records the break in its transition."""
 
 
 class Break(Document, frozen=True):
@@ -40,19 +54,21 @@ class Lease(Document, frozen=True):
     operation: str
     runner: str
     nonce: str
+    """A random value, so that two runners never push the same lease commit."""
     state: LeaseState
     taken_at: Instant
     deadline: Instant
     executing: tuple[str, ...] = ()
     broken: Break | None = None
+    """Set if and only if `state` is `BROKEN`."""
     taken_over: tuple[Break, ...] = ()
-    """Breaks that no transition has recorded yet, oldest first."""
+    """The breaks of the leases that this one replaced, oldest first, until a transition records them."""
     consumed: Mapping[str, str] = {}
-    """On a landed lease: imported run -> the commit of its run ref, which is to be deleted."""
+    """On a landed lease: the dead runs that the transition imported, with the commits of their run refs."""
     retired: tuple[str, ...] = ()
-    """The subset of `consumed` kept as evidence refs."""
+    """The runs in `consumed` whose run refs become evidence refs. The others are deleted."""
     received: Mapping[str, str] = field(default_factory=dict, name="heard")
-    """On a landed lease: run -> the commit of its signals ref whose holds the transition recorded."""
+    """On a landed lease: the runs whose holds the transition recorded, with the commits of their signals refs."""
     extra: Data = {}
 
 
@@ -79,13 +95,16 @@ class RunRecord(Document, frozen=True):
     read_observed: str | None = None
     """The observed commit that the run read. Later changes are newer than the run's results."""
     after: tuple[str, ...] = ()
-    """The dead runs that it took over from. Its results are newer than theirs."""
+    """The IDs of the dead runs that this run found when it took the lease. Its results are newer than theirs."""
     approvals: Data = {}
     """Unit -> its approval record."""
     breaks: tuple[Break, ...] = ()
-    """Lease breaks that had no state to be recorded in. The run's importer records them."""
+    """Breaks that `nyl recover` moved here from a broken lease, because the state was missing or had moved.
+
+    The run that imports this one records them.
+    """
     location: Data = {}
-    """The refs and directory of the run's state; empty in records from earlier versions."""
+    """The refs and directory of the run's state, from `run_location`. Empty if an earlier nyl release wrote it."""
     extra: Data = {}
     local: bool = False
     """Whether it was a --local run, published after the remote state had changed."""
@@ -102,10 +121,11 @@ class Checkpoint(Struct, frozen=True):
     """Whether the unit may have had effects."""
     work: Work = Work.EXECUTION
     removed: bool = False
-    """Whether a teardown completed, which deletes the unit's files. `incomplete` describes possible leftovers."""
+    """Whether a teardown completed, which deletes the unit's files from the state."""
     incomplete: str = ""
+    """A description of the resources that a completed teardown may have left behind."""
     confirmed: str = ""
-    """How a waiting teardown was confirmed."""
+    """If the teardown waited for its resources to disappear, why that wait ended, such as `confirmed by NAME`."""
     attestations: Attestations | None = None
     """The results that the receipt's execution reported."""
 
@@ -114,6 +134,7 @@ class Checkpoint(Struct, frozen=True):
         """Whether a teardown failed before its destructive step, so that `observed` is unchanged."""
         if self.work is not Work.TEARDOWN or self.effects:
             return False
+        # Such a failure records no condition. One from an execution was already there before the teardown.
         condition = self.observed.condition
         return condition is None or condition.work is Work.EXECUTION
 
@@ -135,23 +156,29 @@ def stored_location(location: StateLocation) -> dict[str, str]:
 def is_foreign(run: RunRecord, location: StateLocation, record: StateRecord) -> bool:
     """Check whether a run is known to belong to another state that shares the coordination refs.
 
-    The state's previous locations count as its own. A run without a recorded location is never foreign.
+    `location` and `record` describe this state. Its previous locations count as its own. A run without a recorded
+    location is never foreign.
     """
     if not run.location:
         return False
+    # `nyl state move` records the old location in the field `from` of an event.
     previous_locations = [event["from"] for event in record.events if isinstance(event.get("from"), dict)]
     own_locations = (stored_location(location), record.location, *previous_locations)
     return _location_key(run.location) not in map(_location_key, own_locations)
 
 
 def run_location(location: StateLocation, record: StateRecord) -> dict[str, str]:
-    """Return a run's `location`. The refs of a disposable state are reused, so it includes the state's creation."""
+    """Return the value of `RunRecord.location` for a run of this state.
+
+    A preview's state is "disposable": its refs are deleted with it, and a later preview can reuse their names. The
+    value then includes the time at which the state was initialised, for `predates`.
+    """
     created = {"initializedAt": record.initialized_at.iso()} if location.is_disposable else {}
     return {**stored_location(location), **created}
 
 
 def predates(run: RunRecord, record: StateRecord) -> bool:
-    """Check whether a run belongs to a disposable state that was deleted before this one was created."""
+    """Check whether a run belongs to an earlier preview of the same name, whose state was deleted."""
     return run.location.get("initializedAt") not in (None, record.initialized_at.iso())
 
 
@@ -159,4 +186,4 @@ def _location_key(place: Data) -> tuple[Any, ...]:
     return place.get("desiredRef"), place.get("observedRef"), place.get("path", "")
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # keeps the names of earlier nyl releases importable

@@ -1,4 +1,15 @@
-"""The documents on the state refs. `nyl.state.storage.fields` defines their stored form."""
+"""The documents on an environment's two state branches. `nyl.state.storage.fields` defines their stored form.
+
+After a reconcile of the unit `db`, the branches have these files. The other types are blocks within such files.
+
+    state.yaml                 StateRecord          the state's identity
+    desired/environment.yaml   EnvironmentRecord    the source commit and the units' names
+    desired/units/db.yaml      DesiredUnit          the spec and execution key
+    observed/units/db.yaml     ObservedUnit         the receipt, and any condition
+
+Keep the order of the fields. Most types are stored in that order, and code passes fields by position. New fields go
+last, even after `extra`. A `uid` identifies a unit's incarnation, and a `run` is a run's ID.
+"""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -11,19 +22,26 @@ from nyl.core.clock import Instant
 Data = Mapping[str, Any]
 Digest = Annotated[str, "sha256"]
 SecretRanges = Mapping[str, tuple[tuple[int, int], ...]]
-"""Key -> the start and end of each GitHub secret in its value's canonical JSON, for jobs that lack the secret."""
+"""The positions of GitHub secrets in a mapping. A job that has not received the secrets can then still mask them.
+
+Each key of that mapping, such as an output's name, has the start and end of each secret in its value's canonical JSON.
+"""
 
 if TYPE_CHECKING:
     Claims = Mapping[str, str | None]
-    """The instance id of each claimed resource: '' if it has none yet, None if an earlier version did not record it."""
+    """Claimed resource -> its instance id, such as a Terraform state's lineage and serial.
+
+    The id is '' if the resource has none yet, and None if an earlier nyl release did not record it.
+    """
 else:
     Claims = Data  # An unexpected instance id must not make the state unreadable.
 
 
 class Document(Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A stored document or one of its blocks. Subclasses keep the fields of later minor versions in `extra`."""
+    """A stored document or one of its blocks. Each subclass keeps the fields of later nyl releases in `extra`."""
 
     def __hash__(self) -> int:
+        # `extra` is a dict, which cannot be hashed.
         return hash(tuple(getattr(self, name) for name in self.__struct_fields__ if name != "extra"))
 
 
@@ -85,7 +103,10 @@ class Deletion(Document, frozen=True):
     """Whether the unit is held once it is torn down, so that no run creates it again."""
     extra: Data = {}
     successor: str | None = None
-    """A declared unit that appears to manage the same resources. If set, --allow-teardown skips this unit."""
+    """A declared unit that appears to manage the same resources, as after a rename without `movedFrom`.
+
+    If set, --allow-teardown skips the unit that is being deleted.
+    """
 
 
 class PendingChange(Document, frozen=True):
@@ -136,19 +157,20 @@ class Provenance(Document, frozen=True):
 
 
 class InputFile(Document, frozen=True):
-    """A file included in the execution key. `source` is the source field's pointer, or '' for the source commit."""
+    """A file included in the execution key."""
 
     path: str
     digest: Digest
     executable: bool = False
     source: str = ""
+    """The file's entry in `InputRecord.sources`, or '' for a file of the source commit."""
     extra: Data = {}
     unused: bool = False
-    """The unit does not read the file, so it is left out of the key. Earlier releases included such files."""
+    """The unit does not read the file, so it is left out of the key. Earlier nyl releases included such files."""
 
 
 class SourceRecord(Document, frozen=True):
-    """A resolved source field."""
+    """The commit and path of a spec field that refers to files, possibly in another revision or repository."""
 
     commit: str
     path: str
@@ -161,8 +183,9 @@ class InputRecord(Document, frozen=True):
 
     files: tuple[InputFile, ...] = ()
     sources: Mapping[str, SourceRecord] = {}
+    """By the JSON pointer of the spec field."""
     fingerprint: str | None = None
-    """Digest of the fingerprint's output."""
+    """The digest of the output of the unit's `fingerprint` command."""
     variables: tuple[str, ...] = ()
     """Names of the environment variables that the unit may read."""
     extra: Data = {}
@@ -171,7 +194,7 @@ class InputRecord(Document, frozen=True):
 
 
 class Producer(Document, frozen=True):
-    """A unit that another one uses. Only a reference records its `uid`."""
+    """A unit that another one uses. `uid` is set if a value is read from it, but not for an entry in `dependsOn`."""
 
     unit: str
     environment: str | None = None
@@ -180,23 +203,28 @@ class Producer(Document, frozen=True):
 
 
 class Attempts(Document, frozen=True):
-    """The executions since a unit's receipt, which `receipt_run` and `receipt_key` identify. A newer one voids them."""
+    """A summary of a unit's "attempts": its executions since the last receipt, none of which has succeeded.
+
+    Suppose that a Command created bucket A, and an execution that creates bucket B instead fails halfway. Both buckets
+    may exist, so this block remembers both specs. `receipt_run` and `receipt_key` identify the receipt that the
+    attempts follow. Once the unit has a newer receipt, the block is outdated.
+    """
 
     started: bool = False
-    """Whether one of them may have had effects."""
+    """Whether an attempt may have had effects."""
     receipt_run: str = ""
     receipt_key: str = ""
     source_commit: str = ""
-    """The commit of the last one that started."""
+    """The source commit of the last attempt that started."""
     producers: tuple[Producer, ...] = ()
-    """The producers of the last success and of every execution that started."""
+    """The producers of the last successful execution, and of every attempt that started."""
     other_teardown: bool = False
-    """Whether they differ from the last success, or from each other, in the inputs of their teardown."""
+    """Whether an attempt changed `teardown`, `values` or `env`, so that a teardown may leave resources behind."""
     succeeded: "DesiredUnit | None" = None
-    """The document last recorded while the unit was current, if they replaced it."""
+    """The desired document of the last successful execution, if an attempt has replaced it."""
     extra: Data = {}
     versions: "tuple[DesiredUnit, ...]" = ()
-    """For a preview's script, the documents of those that started, oldest first. Each may need its own teardown."""
+    """For a preview's Command, the attempts' documents, oldest first. Each may need its own teardown."""
 
 
 class DesiredUnit(Document, frozen=True):
@@ -209,12 +237,14 @@ class DesiredUnit(Document, frozen=True):
     lifecycle: LifecycleState
     source_commit: str
     source_revision: str
+    """The same as `source_commit`, except after a run with --worktree: then the ref of the uncommitted files."""
     spec: Data
     resolved_spec: Data
+    """`spec`, with each reference such as `fromUnit` replaced by its value."""
     execution_key: Digest
     inputs: InputRecord
     provenance: Mapping[str, Provenance] = {}
-    """Pointer of the reference in the spec -> the receipt it read."""
+    """The JSON pointer of each reference in the spec -> the receipt that it read."""
     deletion: Deletion | None = None
     """Set while the unit is being deleted, including when a hold suspends the deletion."""
     hold: Hold | None = None
@@ -222,19 +252,25 @@ class DesiredUnit(Document, frozen=True):
     """Obstacles to a complete teardown, one sentence each, as the driver reported them at resolution."""
     extra: Data = {}
     claims: Claims | None = None
-    """The resources reserved when the unit last started; None if its driver or nyl version recorded none."""
+    """The resources reserved when the unit last started; None if its driver or nyl release recorded none."""
     former_names: tuple[str, ...] = ()
     """The incarnation's earlier names, oldest first."""
     previous_commit: str | None = None
-    """For a forward-only unit, the source commit of the receipt that it had when this execution started."""
+    """For a `forwardOnly` unit, which rollbacks skip: the source commit of its receipt when this execution started."""
     attempts: Attempts | None = None
-    """Read it with `engine.rules.attempts`, which ignores a void one and also understands earlier releases."""
+    """May be outdated, or absent if an earlier nyl release wrote the unit. `attempts_of` in the engine handles both."""
     twin: str | None = None
-    """For a leaving script, the unit or `environment/unit` that appears to have the same resources."""
+    """For a Command that leaves the ownership set, the unit or `environment/unit` that seems to have its resources.
+
+    Unlike `Deletion.successor`, this is only for Commands, and is also recorded while the unit is held.
+    """
     secret_ranges: SecretRanges = {}
-    """The secrets in `resolved_spec`."""
+    """The positions of secrets in `resolved_spec`."""
     spared_since: str | None = None
-    """For a tombstone that a source commit merely lacked, the last deployed commit that declared the unit."""
+    """The last deployed commit that declared the unit, if it is a tombstone although no commit removed it.
+
+    This happens when a hotfix branches off before the unit was added.
+    """
 
 
 class AbandonedTeardown(Document, frozen=True):
@@ -251,6 +287,7 @@ class Receipt(Document, frozen=True):
 
     execution_key: Digest
     behavior_version: int
+    """The driver's behaviour version. Increasing it runs all units of the kind again."""
     run: str
     read_desired: str
     """Commit of the desired ref that the run had read."""
@@ -269,25 +306,36 @@ class Receipt(Document, frozen=True):
     abandoned_teardown: AbandonedTeardown | None = None
     """Set if the resources may be partly destroyed. Such a receipt never becomes current again."""
     dependency_runs: Mapping[str, str] | None = None
-    """The `InputRecord.dependency_runs` of the execution. None in the receipts of earlier releases."""
+    """The `InputRecord.dependency_runs` of the execution. None in the receipts of earlier nyl releases."""
     secret_ranges: SecretRanges = {}
-    """The secrets in `outputs`."""
+    """The positions of secrets in `outputs`."""
     artifact_secret_ranges: SecretRanges = {}
-    """The secrets in the documents of `artifacts`."""
+    """The positions of secrets in the documents of `artifacts`."""
     secret_variables: tuple[str, ...] = ()
     """The names of the variables from GitHub secrets that the execution received with a value."""
     secret_versions: Mapping[str, str] = {}
-    """The versions of the SOPS secrets that the execution received, by key. They are random; see `SopsFile`."""
+    """The SOPS secrets that the execution received: key -> a random ID of its encrypted value, not a hash of it."""
     reported_rotations: Mapping[str, str] = {}
-    """The versions of the SOPS secrets that other units had yet to receive when the run started."""
+    """Like `secret_versions`, for the rotated secrets that other units had yet to receive when the run started.
+
+    Later runs do not warn about one-off scripts for these rotations.
+    """
+
+    # A unit that reads another unit's Terraform state must run again if an output changes or a resource is replaced
+    # there. The next four fields record such changes for these readers.
     outputs_run: str | None = None
-    """The earlier run that may last have changed a Terraform output or replaced a resource, if this one did not."""
+    """If this execution changed no output and replaced no resource, the last run that may have done so."""
     outputs_changed_at: Instant | None = None
     """When the execution of `outputs_run` finished."""
     replaced_at: Instant | None = None
     """When a resource may last have been deleted or replaced, in this Terraform state or in one that it reads."""
     removed_output: bool = False
-    """Whether the last change to the Terraform state's outputs was, or followed, a removal that makes readers wait."""
+    """Whether the last change to the outputs removed an output or a key, or followed such a removal in a producer.
+
+    A reader could then apply the fallback of a `try()`, so it needs approval for updates that its reviewed plan lacks.
+    A removed key does not count if a resource was deleted too.
+    """
+
     sensitive_reads: tuple[str, ...] = ()
     """The names of the sensitive outputs in the Terraform states that the execution read."""
 
@@ -315,6 +363,7 @@ class Condition(Document, frozen=True):
     reason: str
     execution_key: str
     category: str | None = None
+    """The cause of the failure, such as `credentials` or `policy`: a value of `FailureCategory`."""
     retryable: bool = False
     work: Work = Work.EXECUTION
     extra: Data = {}
@@ -325,12 +374,13 @@ class Condition(Document, frozen=True):
     needs_operator: bool = False
     """Whether the unit waits for `nyl recover` whatever its recovery policy.
 
-    A rerun would undo local work, or create the resources of a rejected Terraform state again.
+    A rerun would undo the work of a --local run or, if Terraform's backend rejected the new state, create the same
+    resources again.
     """
 
     @property
     def is_from_local_run(self) -> bool:
-        """Whether the import of a --local run left the unit uncertain. A rejected state has a category instead."""
+        """Whether the import of a --local run left the unit uncertain. The backend's rejection has a category."""
         return self.needs_operator and self.category is None
 
 
@@ -350,7 +400,7 @@ class Repair(Document, frozen=True):
     by: str
     at: Instant
     command: tuple[str, ...]
-    """The tool's arguments as typed, with admitted secrets masked."""
+    """The tool's arguments as typed, with the unit's secrets masked."""
     reason: str = ""
     extra: Data = {}
 
@@ -398,6 +448,7 @@ class Settled(Document, frozen=True):
 
     source_commit: str
     receipts: Digest
+    """The digest of those units' receipts."""
     since: Instant
     """When the environment settled with these receipts."""
     extra: Data = {}
@@ -408,7 +459,7 @@ class FormerUnit(Document, frozen=True):
 
     unit: UnitIdentity
     removed_at: str
-    """The source commit at which it left."""
+    """The source commit at which it left. This is a commit ID, not a time."""
     former_names: tuple[str, ...] = ()
     moved_to: str | None = None
     desired_commit: str | None = None
@@ -445,7 +496,7 @@ class SourceOverride(Document, frozen=True):
     pause: Pause | None = None
     extra: Data = {}
     partial: bool | None = None
-    """Whether the run left out changes of that commit, as --unit can. None during a pause, or if 0.7.0 wrote it."""
+    """Whether the run left out changes of that commit, as --unit can. None during a pause, or from nyl 0.7.0."""
 
 
 class EnvironmentRecord(Document, frozen=True):
@@ -459,13 +510,14 @@ class EnvironmentRecord(Document, frozen=True):
     """The resolved Environment resource."""
     extra: Data = {}
     settled: Settled | None = None
-    """May be outdated if an earlier nyl version wrote since. Read `StateSnapshot.settled` instead."""
+    """May be outdated if an earlier nyl release wrote since. Read `StateSnapshot.settled` instead."""
     applied_promotion_sequence: int | None = None
+    """The number of the newest promotion that a reconcile has applied, perhaps only in part."""
     undeployed_units: tuple[str, ...] | None = None
-    """The units that have yet to run for that promotion. None if there is none, or an earlier release applied it."""
+    """The units that have yet to run for that promotion. None without one, or if an earlier nyl release applied it."""
     former_units: tuple[FormerUnit, ...] = ()
     override: SourceOverride | None = None
-    """May be outdated if an earlier nyl version wrote since. Read `StateSnapshot.override` instead."""
+    """May be outdated if an earlier nyl release wrote since. Read `StateSnapshot.override` instead."""
 
 
 class PreviewRecord(Document, frozen=True):
@@ -488,9 +540,10 @@ class StateRecord(Document, frozen=True):
     location: Data
     """Repository, refs and path the state was initialised at."""
     events: tuple[Data, ...] = ()
+    """Its moves, renames and restarts with `nyl state init --fresh`, each with `event`, `at` and `by`."""
     moved: Data | None = None
     """The destination, time and author of a move, to redirect runners that still use this location."""
     extra: Data = {}
     project: Data | None = None
-    """The project that owns the state; None in states written by earlier versions."""
+    """The project that owns the state; None in states written by earlier nyl releases."""
     preview: PreviewRecord | None = None

@@ -1,4 +1,13 @@
-"""Pure decisions about who holds an environment, from its lease, its run refs and the time.
+"""Decide who holds an environment, from its lease, its run refs and the time. `assess_lease` is the entry point.
+
+Suppose that run A starts `db`, and its runner dies. The lease is `HELD` until its deadline, and then `EXPIRED`. Only a
+command that imports dead runs can then take it. Had A started nothing, the lease would be `FREE`. Two other cases have
+their own terms:
+
+* The run pushes its transition commit. The lease is then "landed", and lists the dead runs that the transition imported
+  as `consumed`. All these runs are "recorded": their refs only await deletion.
+* An operator breaks the lease. The next lease carries that break in its tuple `taken_over`. The break is "unrecorded"
+  until a transition commit includes it.
 
 Deadlines use the wall clock, because other machines read them.
 """
@@ -18,9 +27,9 @@ class LeaseAvailability(StrEnum):
     """The availability of an environment's lease."""
 
     FREE = "free"
-    """At most an inactive lease and already imported run refs remain."""
+    """Any operation can take the lease. Refs may remain, but they have nothing to import."""
     HELD = "held"
-    """A run that may be alive."""
+    """A run may be alive, so no operation can take the lease."""
     EXPIRED = "expired"
     """A run that passed its deadline and recorded something that is not imported."""
     BROKEN = "broken"
@@ -39,15 +48,14 @@ class Holder(Struct, frozen=True):
 
 
 class LeaseAssessment(Struct, frozen=True):
-    """An environment's lease status.
-
-    A new holder deletes `stale_runs`, which have nothing left to import. An importer takes over from `dead_runs`.
-    """
+    """An environment's lease status, and the run refs that the next holder must deal with."""
 
     status: LeaseAvailability
     holder: Holder | None = None
     stale_runs: tuple[str, ...] = ()
+    """The runs that have nothing left to import. The next holder deletes their refs."""
     dead_runs: tuple[str, ...] = ()
+    """The runs that the next holder must import. The function `dead_runs` also includes the stale ones."""
 
     @property
     def free(self) -> bool:
@@ -65,7 +73,7 @@ def assess_lease(
 ) -> LeaseAssessment:
     """Determine the lease status from a lease and the run refs fetched with it.
 
-    `signalled` are the runs with unrecorded holds. A broken lease ends every run, since the others had already lost it.
+    `signalled` are the dead runs that were sent a hold and did not record it. They must be imported too.
     """
     recorded = recorded_runs(lease, _commits(runs))
     unrecorded = {run: ref for run, ref in runs.items() if run not in recorded}
@@ -76,22 +84,25 @@ def assess_lease(
         return LeaseAssessment(status, holder, stale_runs=stale, dead_runs=tuple(sorted(to_import)))
 
     if lease and lease.state is LeaseState.BROKEN:
+        # This ends every run: any run other than the holder had already lost the lease.
         return awaiting_import(LeaseAvailability.BROKEN, _broken_holder(lease))
     live_holder = _live_holder(lease, unrecorded, now)
     if live_holder:
         return LeaseAssessment(LeaseAvailability.HELD, live_holder)
     if lease:
+        # The lease's holder is no longer alive. A break that it carried must still be recorded, even if no run has
+        # results.
         has_unrecorded_break = bool(lease.taken_over)
         if has_unrecorded_break or lease.run in to_import:
             return awaiting_import(_dead_status(to_import.get(lease.run)), _lease_holder(lease))
     if to_import:
-        oldest = to_import[min(to_import)]
+        oldest = to_import[min(to_import)]  # run IDs sort by time
         return awaiting_import(_dead_status(oldest), holder_of(oldest.record))
     return LeaseAssessment(LeaseAvailability.FREE, stale_runs=stale)
 
 
 def recorded_runs(lease: Lease | None, runs: Mapping[str, str]) -> frozenset[str]:
-    """Return the runs that a transition recorded: a landed lease's run, and consumed runs that have not moved.
+    """Return the runs that a transition recorded: the run of a landed lease, and the dead runs that it imported.
 
     `runs` maps each run to the tip of its run ref.
     """
@@ -119,7 +130,7 @@ def unrecorded_breaks(lease: Lease | None, runs: Mapping[str, RunRef]) -> tuple[
 
 
 def dead_runs(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> frozenset[str]:
-    """Return the runs that have finished, expired or been broken."""
+    """Return all runs that are no longer alive: those that are recorded, finished, expired or broken."""
     if lease and lease.state is LeaseState.BROKEN:
         return frozenset(runs)
     broken = {break_.run for break_ in breaks_of(lease)}
@@ -133,7 +144,8 @@ def is_live(run: RunRecord, now: Instant) -> bool:
 
 
 def needs_import(ref: RunRef) -> bool:
-    """Check whether a run has anything to import: a start, a new incarnation, a result or a break."""
+    """Check whether a run has anything to import: a start record, a checkpoint or a lease break."""
+    # `ref.desired` has the start records.
     has_started_units = bool(ref.record.executing or ref.desired)
     return has_started_units or bool(ref.checkpoints or ref.record.breaks)
 
@@ -144,14 +156,15 @@ def extend_deadline(deadline: Instant, wanted: Instant | None) -> Instant:
 
 
 def successor(lease: Lease, state: LeaseState) -> Lease:
-    """Return the lease in its next state."""
+    """Return the lease with another state. Unless that state is `HELD`, the lease lists no executing units."""
     return replace(lease, state=state, executing=lease.executing if state is LeaseState.HELD else ())
 
 
 def restore_broken_lease(lease: Lease, holder: Holder | None, nonce: str) -> Lease:
-    """Restore the broken lease for an importer that exits without recording the break.
+    """Return the broken lease that `lease` replaced, for a holder that exits without a transition commit.
 
-    `holder` comes from the broken run's record, if there is one.
+    Deleting the lease instead would lose the unrecorded break. `lease.taken_over` must not be empty. `holder` comes
+    from the broken run's record, if there is one. `nonce` is a new random value, which makes the lease commit unique.
     """
     *earlier_breaks, last_break = lease.taken_over
     original = holder or _lease_holder(lease)
@@ -175,7 +188,7 @@ def holder_of(run: RunRecord) -> Holder:
 
 
 def _live_holder(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> Holder | None:
-    """Return a run that may be alive, preferring the lease's."""
+    """Return a run that may be alive: the lease's holder, or else a run whose run ref alone shows that it is."""
     if lease and lease.state is LeaseState.HELD and lease.deadline > now:
         return _lease_holder(lease)
     broken = {break_.run for break_ in breaks_of(lease)}
@@ -197,5 +210,6 @@ def _lease_holder(lease: Lease) -> Holder:
 
 
 def _broken_holder(lease: Lease) -> Holder:
+    """Return the holder of a broken lease, with the run ID that the break names."""
     holder = _lease_holder(lease)
     return replace(holder, run=lease.broken.run) if lease.broken else holder

@@ -1,4 +1,17 @@
-"""The stored record of a path's latest promotion."""
+"""The document in which an environment records a promotion. `PromotionRecord`, at the end, contains the other types.
+
+A PromotionPath, or "path", is a named route from a source environment to a target. Suppose that the path `release`
+leads from staging to prod. `nyl promote` then writes desired/promotions/release.yaml in prod's state, with the source
+commit and values that prod receives. The next promotion overwrites it. A rollback is a promotion of an earlier version.
+
+* A `sequence` is a promotion's number. It increases across all paths into one target.
+* A "stage" is an environment that a version passes through, such as dev and staging before prod.
+* A version is "rejected" if one of its attestations failed in a stage, or a stage rolled back from it. To avoid
+  searching the whole history for rejections, each record caches them in a `FailureSummary` and a `RollbackSummary`.
+
+In every type, `extra` preserves the fields that this nyl release does not know. Keep the order of the fields, because
+they are stored in that order.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -11,7 +24,7 @@ from nyl.state.model.documents import Data, Digest, Document, SecretRanges
 
 
 class PromotedState(Document, frozen=True):
-    """The settled state that a promotion copied from."""
+    """The version that was promoted: the source environment, and the run and state commits with which it settled."""
 
     environment: str
     run: str
@@ -29,10 +42,11 @@ class ValueProducer(Document, frozen=True):
 
 
 class PromotedValue(Document, frozen=True):
-    """A value, its selector, and the receipt that it came from."""
+    """A promoted value. `unit` and `execution_key` identify the receipt that it came from."""
 
     value: Any
     select: Data
+    """The path's selector, such as `{unit: build, artifact: image, pointer: /reference}`."""
     unit: ValueProducer
     execution_key: Digest
     extra: Data = {}
@@ -47,7 +61,7 @@ class AttestationEvidence(Document, frozen=True):
     at: Instant
     extra: Data = {}
     environment: str | None = None
-    """Set for a failure in an earlier stage than the source."""
+    """None for the source environment. For an overridden failure in an earlier stage, such as dev, that stage."""
 
 
 class EvidenceOverride(Document, frozen=True):
@@ -58,9 +72,10 @@ class EvidenceOverride(Document, frozen=True):
 
 
 class PromotionEvidence(Document, frozen=True):
-    """The evidence that was checked. `level` is `published` or `attested`."""
+    """The attestations that the version had when it was promoted."""
 
     level: str
+    """The path's requirement: `published` needs only receipts, and `attested` a pass for every declared attestation."""
     attestations: tuple[AttestationEvidence, ...]
     override: EvidenceOverride | None = None
     extra: Data = {}
@@ -76,11 +91,12 @@ class IgnoredAttestation(Document, frozen=True):
 
 
 class OverriddenRejection(Document, frozen=True):
-    """A rollback that a promotion overrode. Without `sequence`, the environment's state could not be read."""
+    """The record that a person promoted a version although the stage `environment` had rolled back from it."""
 
     environment: str
     reason: str
     sequence: int | None = None
+    """The number of that rollback. None if the person instead accepted that the stage's state could not be read."""
     extra: Data = {}
 
 
@@ -94,7 +110,7 @@ class SummarizedResult(Document, frozen=True):
 
 
 class SummarizedAttestation(Document, frozen=True):
-    """An attestation's open failures and, if there are any, its last pass. `results` are newest first."""
+    """One attestation's unfixed failures and, if there are any, its last pass. `results` are newest first."""
 
     scope: str
     name: str
@@ -103,38 +119,46 @@ class SummarizedAttestation(Document, frozen=True):
 
 
 class FailureSummary(Document, frozen=True):
-    """A stage's open failures, up to and including `observed_commit`, in which the state is in `directory`.
+    """A cache of the failed attestations in the history of one stage, `environment`.
 
     It omits the failures that `source_commit` has fixed, so it applies only to that commit and its descendants.
     """
 
     environment: str
     observed_commit: str
+    """The newest commit of the stage's state that the summary covers."""
     source_commit: str
     attestations: tuple[SummarizedAttestation, ...]
     directory: str = ""
+    """The directory of the stage's state in `observed_commit`."""
     extra: Data = {}
 
 
 class RejectedVersion(Document, frozen=True):
-    """A version that the rollback `sequence` left. Without a digest of `values`, any values are rejected."""
+    """A version that the target rolled back from, and that has not been promoted again."""
 
     commit: str
     sequence: int
+    """The number of the rollback."""
     reason: str = ""
     values: Digest | None = None
+    """The digest of the rejected values, if the rollback kept the commit. None rejects the commit with any values."""
     extra: Data = {}
 
 
 class RollbackSummary(Document, frozen=True):
-    """The versions that rollbacks have rejected, newest first, up to and including the promotion `sequence`.
+    """A cache of the versions that a path's rollbacks have rejected, newest first.
 
-    `source` and `paths` determine whose records were counted: the path's own, then those of removed paths.
+    A renamed path continues the records of its old name, so removed paths from the same source count too. The summary
+    is therefore valid only while `source` and `paths` are unchanged.
     """
 
     sequence: int
+    """The newest promotion that the summary covers."""
     source: str
+    """The path's source environment."""
     paths: tuple[str, ...]
+    """The path's name, followed by the paths that have a record in the target but are no longer declared."""
     rejected: tuple[RejectedVersion, ...] = ()
     extra: Data = {}
 
@@ -157,13 +181,13 @@ class PromotionRecord(Document, frozen=True):
     restores: int | None = None
     """The sequence of the earlier record that a rollback repeats."""
     withdraws: bool = False
-    """Whether the rollback only withdraws promotions that no reconcile applied."""
+    """Whether the rollback only cancels promotions that no reconcile has deployed."""
     secret_ranges: SecretRanges = {}
-    """The secrets in `plain_values`."""
+    """The positions of GitHub secrets in `plain_values`."""
     failure_summaries: tuple[FailureSummary, ...] = ()
-    """Where later commands can stop reading the history of the source and of earlier stages."""
+    """One summary for the source and each earlier stage. Later commands read only the state commits since then."""
     rollback_summary: RollbackSummary | None = None
-    """Where later commands can stop reading the path's records."""
+    """With this summary, later commands need not read the path's earlier records."""
 
     @property
     def plain_values(self) -> Data:
@@ -172,5 +196,8 @@ class PromotionRecord(Document, frozen=True):
 
     @property
     def pauses(self) -> bool:
-        """Whether the path's next promotion requires an explicit state and a reason."""
+        """Whether the path's next promotion must name its version, as with --revision, and give a --reason.
+
+        This is separate from the pause of an environment's automatic deployments.
+        """
         return self.rollback and not self.withdraws

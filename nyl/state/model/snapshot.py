@@ -1,7 +1,10 @@
-"""The values that a run exchanges with the state store: the snapshot it reads and the changes it writes.
+"""The values that a run reads from and writes to the state store, and the renaming of units in them.
 
-Snapshots are immutable, so renaming a unit or an environment returns new documents. `StateOwner` tells the store which
-project uses it.
+A reconcile reads a `StateSnapshot`, pushes a `Batch` to its run ref as units start and finish, and ends by writing a
+`Transition`. The store returns the transition's commits as `Landed`.
+
+Snapshots are immutable. When `db` is renamed to `database`, or moves to another environment, `Renaming` therefore
+builds a copy with the new address in every document. `with_stored_names` does so for runs that recorded another name.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -64,21 +67,24 @@ class StateSnapshot(Struct, frozen=True):
     lease_commit: str | None = None
     runs: Mapping[str, RunRef] = {}
     holds: Mapping[str, Hold] = {}
-    """Holds that were sent to the reading run."""
+    """The holds that `nyl hold` has sent to the run that read this snapshot under the lease."""
     dead_holds: Mapping[str, Hold] = {}
-    """Holds that dead runs did not record. Their importer applies them."""
+    """The holds that were sent to dead runs and never recorded. The run that imports them applies the holds."""
     evidence: Mapping[str, RunRef] = {}
-    """Run -> its checkpoints, kept for uncertain units."""
+    """Imported run -> its checkpoints, kept on an "evidence ref" so that they can resolve an uncertain unit."""
     observations: Mapping[str, Mapping[ObservationType, Observation]] = {}
     """Unit -> its latest verification results."""
     attestations: Mapping[str, Attestations] = {}
-    """Unit or `ENVIRONMENT_SCOPE` -> its stored attestations, which may be about an earlier subject."""
+    """Unit or `ENVIRONMENT_SCOPE` -> its stored attestations, which may be about earlier receipts."""
     promotions: Mapping[str, PromotionRecord] = {}
     """PromotionPath -> its latest record."""
 
     @property
     def settled(self) -> Settled | None:
-        """The environment's `settled` field, unless it disagrees with the stored source commit or receipts."""
+        """The record that the environment is settled, or None if there is none or it is outdated.
+
+        It is outdated if the source commit or a receipt has changed since, or if a unit has a condition.
+        """
         record = self.environment_record
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
             return None
@@ -86,7 +92,10 @@ class StateSnapshot(Struct, frozen=True):
 
     @property
     def override(self) -> SourceOverride | None:
-        """The environment's `override` field, unless an earlier nyl version has deployed another commit since."""
+        """The record that --source selected the deployed commit, or None if there is none or it is outdated.
+
+        An earlier nyl release leaves that record in place when it deploys another commit.
+        """
         record = self.environment_record
         if record is None or record.override is None or record.override.source_commit != record.source_commit:
             return None
@@ -104,7 +113,7 @@ class StateSnapshot(Struct, frozen=True):
 
 
 class LocalRun(Struct, frozen=True):
-    """A run in the local copy of a state, with the state before and after its transition."""
+    """A --local run, which wrote only to the clone, with the state before and after its transition."""
 
     record: RunRecord
     headline: str
@@ -121,26 +130,29 @@ class Batch(Struct, frozen=True):
     checkpoints: Mapping[str, Checkpoint] = {}
     starting: Mapping[str, DesiredUnit] = {}
     deadline: Instant | None = None
-    """The new deadline, unless the current one is later and `shortens` is false."""
+    """The requested deadline of the lease and the run. By default, it can only extend the current one."""
     withdrawn: frozenset[str] = frozenset()
     """Units that have a start record but will not start."""
     approvals: Mapping[str, Data] = {}
     """Starting unit -> its approval record."""
     shortens: bool = False
-    """Whether `deadline` covers all running units, and so replaces a later one."""
+    """Whether the deadline may also move closer. It must then leave enough time for all running units."""
     later: Callable[[], Mapping[str, Checkpoint]] = dict
-    """Returns the results that have arrived since. During an outage they are saved and pushed with the batch."""
+    """Returns the results that arrived after the batch was built; by default, none.
+
+    It is called during an outage, so that those results are saved and pushed with the batch.
+    """
 
 
 class Consumption(Struct, frozen=True):
     """The refs of dead runs that a transition deletes or keeps as evidence."""
 
     runs: frozenset[str] = frozenset()
-    """Imported runs. Their run and signals refs are deleted."""
+    """The imported runs. Their run refs are deleted, and so are the refs on which they received holds."""
     retired: frozenset[str] = frozenset()
     """The subset of `runs` kept as evidence refs, because an uncertain unit may need their checkpoints."""
     evidence: frozenset[str] = frozenset()
-    """Evidence refs that are no longer needed."""
+    """The runs whose evidence refs are no longer needed, and are deleted."""
 
 
 class Transition(Struct, frozen=True):
@@ -161,7 +173,7 @@ class Transition(Struct, frozen=True):
     observations: Mapping[str, Mapping[ObservationType, Observation | None]] = {}
     """Unit -> verification results. None deletes an observation."""
     announces: bool = False
-    """Whether to commit even if no file changes, for example to record a lease break."""
+    """Whether to commit even if no file changes, for example to record in the message that a lease was broken."""
     consumes: Consumption = Consumption()
     record: StateRecord | None = None
     """The new state.yaml, if it changes."""
@@ -194,14 +206,14 @@ class Transition(Struct, frozen=True):
 
 
 class Landed(Struct, frozen=True):
-    """A transition's commits; None for a ref that was not written."""
+    """The commits that a transition pushed to the desired and observed refs; None for a ref that it did not change."""
 
     desired: str | None
     observed: str | None
 
 
 class StateOwner(Protocol):
-    """A project that changes a state."""
+    """The project that uses a state store. It lets the store reject the state of another project."""
 
     def record(self) -> Data:
         """Return the `project` field of state.yaml."""
@@ -214,9 +226,10 @@ class StateOwner(Protocol):
 
 
 def with_stored_names(runs: Mapping[str, RunRef], state: StateSnapshot) -> dict[str, RunRef]:
-    """Match the units of runs, given oldest first, to the state's by uid.
+    """Return the runs with each unit renamed to the name that its uid has in the state.
 
-    Names differ when a run died before it recorded a rename, or checkpointed a result after another run did.
+    Names differ when a run died before it recorded a rename, or checkpointed a result after another run did. Pass the
+    runs oldest first: a uid that the state lacks keeps the name from the first run that has it.
     """
     if not runs:
         return {}
@@ -233,6 +246,7 @@ def with_stored_names(runs: Mapping[str, RunRef], state: StateSnapshot) -> dict[
 
 
 def _uids_by_name(ref: RunRef) -> dict[str, str]:
+    """Return the uids of the units that a run started, and of the producers that they read in the same environment."""
     producers = (producer for document in ref.desired.values() for producer in document.provenance.values())
     uids = {producer.unit: producer.uid for producer in producers if producer.environment is None}
     uids |= {unit: document.unit.uid for unit, document in ref.desired.items() if document.unit.uid}
@@ -240,7 +254,11 @@ def _uids_by_name(ref: RunRef) -> dict[str, str]:
 
 
 class Renaming(Struct, frozen=True):
-    """New addresses for units of `environment`. References follow, which preserves the teardown order."""
+    """New names or environments for units of `environment`.
+
+    The methods return rewritten copies. A consumer's references to its producers are rewritten too, which preserves the
+    teardown order.
+    """
 
     environment: str
     names: Mapping[str, str] = {}
@@ -253,7 +271,10 @@ class Renaming(Struct, frozen=True):
         return self.names.get(unit, unit)
 
     def rekey(self, entries: Mapping[str, _T]) -> dict[str, _T]:
-        """Return entries by new unit name. An entry that already had one of the new names is dropped."""
+        """Return entries by new unit name.
+
+        If `db` becomes `database`, its entry replaces any existing one of `database`, unless that unit is renamed too.
+        """
         replaced = set(self.names.values()) - self.names.keys()
         return {self.name(unit): entry for unit, entry in entries.items() if unit not in replaced}
 
@@ -339,7 +360,7 @@ class Renaming(Struct, frozen=True):
         return unit if isinstance(entry, str) else {**fields, "unit": unit}
 
     def _new_address(self, unit: str, environment: str | None, consumer: UnitIdentity) -> tuple[str, str | None]:
-        """Return a producer's new address. An environment of None means the consumer's."""
+        """Return a producer's new name and environment. None as an environment stands for the consumer's."""
         if environment not in (None, self.environment):
             return unit, environment
         new_environment = self.environments.get(unit, self.environment)
@@ -372,8 +393,8 @@ class Evidence(Mapping[str, RunRef]):
 def former_names(document: DesiredUnit, name: str | None = None) -> tuple[str, ...]:
     """Return a unit's other names, oldest first. With `name`, return them as they are after a rename to it.
 
-    The recorded `spec.movedFrom` counts too: earlier versions stored nothing else, and an environment may have skipped
-    some of its names.
+    The recorded `spec.movedFrom` counts too. Earlier nyl releases stored nothing else, and it can list names under
+    which this environment never deployed the unit.
     """
     names = dict.fromkeys((*document.former_names, *moved_from(document.spec), document.unit.name))
     return tuple(other for other in names if other != (name or document.unit.name))
