@@ -1,4 +1,12 @@
-"""Creating an environment's state: `nyl state init`."""
+"""Create an environment's state: `nyl state init`.
+
+For dev, `initialize` writes state.yaml in one commit, and pushes it to both state refs, `nyl/dev/desired` and
+`nyl/dev/observed`. If the environment is configured to share its refs with other environments, they may already exist,
+and receive one more commit instead.
+
+A new state runs every unit again, so `initialize` rejects any sign that the environment had one before. With `--fresh`,
+`initialize_anew` accepts an earlier state that no longer exists.
+"""
 
 from collections.abc import Callable
 
@@ -52,7 +60,7 @@ class InitRequest(Struct, frozen=True):
 
 
 def initialize(access: StateAccess, founder: InitRequest) -> StateRecord:
-    """Write state.yaml as the common first commit of both state refs, or on top of shared refs.
+    """Create the state, and return the contents of state.yaml. `founder` describes who creates it.
 
     Raises NYL-STATE-EXISTS if the state exists or a ref contains something other than nyl state, NYL-STATE-DIVERGED if
     an earlier state was lost, and NYL-LEASE-HELD or NYL-LEASE-BROKEN for an earlier state's lease.
@@ -61,7 +69,7 @@ def initialize(access: StateAccess, founder: InitRequest) -> StateRecord:
 
 
 def initialize_anew(access: StateAccess, founder: InitRequest) -> StateRecord:
-    """Start an empty state in place of a deleted, lost or moved one. Raises the errors of `initialize`."""
+    """Start an empty state in place of a deleted, lost or moved one (`--fresh`). Raises the errors of `initialize`."""
 
     def events(now: Instant) -> tuple[Data, ...]:
         return ({"event": "fresh", "at": now.iso(), "by": str(founder.identity)},)
@@ -75,11 +83,15 @@ def _create(
     check_earlier_state: Callable[[StateAccess, RefTips], None],
     events: Callable[[Instant], tuple[Data, ...]],
 ) -> StateRecord:
+    """Fetch the refs' tips, check them and push the first commits. Retry if another writer moves a ref meanwhile.
+
+    `events` returns the initial `events` of state.yaml for a given time.
+    """
     tips = access.look()
     refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
         check_earlier_state(access, tips)
-        access.check_unclaimed(tips)
+        access.check_unclaimed(tips)  # Raises if the lease is held or broken.
         now = access.clock.now()
         record = StateRecord(
             access.refs.environment,
@@ -98,9 +110,11 @@ def _create(
             return record
         before = tips
         tips = access.look()
+        # The push may have succeeded although its response was lost.
         if all(tips.at(ref) == commit for ref, commit in commits.items()):
             access.seen.remember(commits)
             return record
+        # Count only the consecutive failures that no other writer explains. `check_refusals` limits those.
         has_other_writer = any(tips.at(ref) != before.at(ref) for ref in access.refs.state)
         refusals = 0 if has_other_writer else refusals + 1
         access.check_refusals(refusals, result)
@@ -110,6 +124,7 @@ def _create(
 def _write_first_commits(
     access: StateAccess, tips: RefTips, founder: InitRequest, record: StateRecord
 ) -> dict[str, str]:
+    """Write the commits that add state.yaml, and return them by state ref."""
     now = record.initialized_at
     refs = access.refs
     trailers = {
@@ -124,6 +139,7 @@ def _write_first_commits(
     }
     message = format_transition(f"nyl: state init {refs.environment}", {}, trailers)
     committer = Committer(founder.identity, now)
+    # Refs with the same tip receive the same commit. Two new refs have no tip, and so share their root commit.
     distinct_tips = list(dict.fromkeys(tips.at(ref) for ref in refs.state))
     specs = []
     for tip in distinct_tips:
@@ -134,7 +150,7 @@ def _write_first_commits(
 
 
 def _first_files(access: StateAccess, record: StateRecord, parent: str | None) -> FileChanges:
-    """Return the changes that write state.yaml and delete an earlier state's files."""
+    """Return the changes that write state.yaml and delete an earlier state's files. None deletes a file."""
     changes: FileChanges = {}
     if parent:
         changes = {path: None for path in access.documents.tree(parent) if access.paths.owns(path)}
@@ -143,14 +159,14 @@ def _first_files(access: StateAccess, record: StateRecord, parent: str | None) -
 
 
 def _check_never_existed(access: StateAccess, tips: RefTips) -> None:
-    """Raise an error if the environment has a state, or there is evidence that it had one."""
+    """Raise an error if the environment has a state, or there is a sign that it had one."""
     has_only_one_of_two_refs = 0 < len(tips.state) < len(access.refs.state)
     if has_only_one_of_two_refs:
         tips = access.look()  # a fetch can see half of a concurrent `state init`
     if not tips.state:
-        access.check_unclaimed(tips)
-    access.seen.compare(tips.commits)
-    access.check_not_deleted(tips)
+        access.check_unclaimed(tips)  # Report a held or broken lease before the missing refs.
+    access.seen.compare(tips.commits)  # Raises if a ref has lost commits of a state that this clone has seen.
+    access.check_not_deleted(tips)  # Raises if a ref is missing, but the clone or the other ref still has the state.
     check_free(access, tips)
     if not tips.state:
         _check_other_remotes(access)
@@ -180,9 +196,12 @@ def _check_other_remotes(access: StateAccess) -> None:
             )
 
 
-@renamed(sighting="tips")
+@renamed(sighting="tips")  # 0.1.0 called the parameter `sighting`
 def check_free(access: StateAccess, tips: RefTips) -> None:
-    """Raise NYL-STATE-EXISTS if the refs cannot take a new state."""
+    """Raise NYL-STATE-EXISTS if the refs cannot take a new state.
+
+    Either none of them may exist, or all must exist and contain the states of other environments only.
+    """
     refs = access.refs
     paths = access.paths
     present = {ref: commit for ref in refs.state if (commit := tips.at(ref)) is not None}
@@ -209,7 +228,7 @@ def check_free(access: StateAccess, tips: RefTips) -> None:
 
 
 def _check_no_longer_exists(access: StateAccess, tips: RefTips) -> None:
-    """Raise NYL-STATE-EXISTS unless the previous state was deleted or moved."""
+    """Raise NYL-STATE-EXISTS unless each state ref is missing, or records that the state was deleted or moved."""
     for ref in access.refs.state:
         commit = tips.at(ref)
         if commit is None or was_state_deleted(access, commit):
@@ -223,7 +242,7 @@ def _check_no_longer_exists(access: StateAccess, tips: RefTips) -> None:
 
 
 def was_state_deleted(access: StateAccess, commit: str) -> bool:
-    """Check whether the environment's last transition on a ref deleted its state."""
+    """Return whether `commit` lacks the state because the environment's last transition deleted it."""
     if access.documents.find(commit, access.paths.state) is not None:
         return False
     last = next(transitions(access, commit), None)
@@ -242,6 +261,7 @@ def _deleted_error(refs: StateRefs, ref: str, where: str) -> NylError:
 
 
 def _exists_error(refs: StateRefs, problem: str) -> NylError:
+    """Return NYL-STATE-EXISTS. `problem` completes the sentence "The state of dev ..."."""
     return NylError(
         Code.STATE_EXISTS,
         f"The state of {refs.environment} {problem}.",

@@ -1,7 +1,14 @@
 """Inspect a state without changing it.
 
-`nyl state check` checks the consistency of its documents and commit history. `nyl state show` reads the stored
-documents without decoding them.
+`check` implements `nyl state check`. Suppose that a person deletes a unit's desired document with Git. `check` then
+reports both the observed document that has lost its counterpart, and the commit that nyl did not write. It checks:
+
+1. Each file, against its schema and its path.
+2. The relations between files: the receipts' artifacts, and `relation_problems`.
+3. The lease and the refs of runs, which must be readable.
+4. The history of each state ref, with `check_chain`.
+
+`raw_documents` implements `nyl state show`, and reads the stored documents without decoding them.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -84,7 +91,9 @@ class _CheckedFile(Struct, frozen=True):
     file: StateFile
     origin: Origin
     plain_data: Any
+    """The parsed YAML."""
     document: object
+    """The decoded document, such as a `DesiredUnit`. None for an artifact."""
 
 
 def check(access: StateAccess) -> CheckResult:
@@ -108,10 +117,11 @@ def check(access: StateAccess) -> CheckResult:
 
 
 def relation_problems(placed: list[LocatedDocument]) -> Iterator[NylError]:
-    """Yield inconsistencies between lifecycles, uids, conditions, observations, attestations and promotions.
+    """Yield inconsistencies between the documents in `placed`, such as a uid that two units share.
 
-    A missing producer is valid: its consumers keep the values they read until they run again. So are an
-    outdated `settled` and attestations for an earlier subject, which do not count.
+    Three cases are valid. A producer may be missing, because its consumers keep the values that they read until they
+    run again. The environment's `settled` field may be outdated, and attestations may be about earlier receipts,
+    because nyl ignores both.
     """
     desired = {entry.unit: entry.document for entry in placed if isinstance(entry.document, DesiredUnit)}
     observed = {entry.unit: entry.document for entry in placed if isinstance(entry.document, ObservedUnit)}
@@ -136,7 +146,8 @@ def check_chain(access: StateAccess, ref: str, tip: str, read_trailer: str) -> C
     """Check every commit on a state ref that changed this environment's files, oldest first.
 
     Each must have been written by nyl, based on a commit that includes the previous change. That need not be its
-    parent, because other environments may share the ref.
+    parent, because other environments may share the ref. `read_trailer` is the commit trailer that specifies the
+    base, such as `Nyl-Read-Desired`.
     """
     access.fetch_history(tip)
     history = access.repository.checked("rev-list", "--first-parent", "--reverse", tip).decode().split()
@@ -157,6 +168,7 @@ def check_chain(access: StateAccess, ref: str, tip: str, read_trailer: str) -> C
 def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any]:
     """Return the plain data of every state file, including artifacts, by path."""
     documents: dict[str, Any] = {}
+    # state.yaml is on both refs. Return the desired ref's copy.
     observed_only = OBSERVED_ROLES - DESIRED_ROLES
     for commit, roles in ((snapshot.desired_commit, DESIRED_ROLES), (snapshot.observed_commit, observed_only)):
         files = {
@@ -170,7 +182,10 @@ def raw_documents(access: StateAccess, snapshot: StateSnapshot) -> dict[str, Any
 
 
 def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
-    """Fetch the state refs with their history. A fetch can see half of a push, so a failure is confirmed first."""
+    """Fetch the refs with the state's history. Return all tips, and the desired and observed commits.
+
+    `state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
+    """
     tips = access.look()
     access.fetch_history(*tips.state)
     try:
@@ -183,6 +198,7 @@ def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
 def _check_files(
     access: StateAccess, commit: str, roles: frozenset[FileRole], problems: list[NylError]
 ) -> Iterator[_CheckedFile]:
+    """Yield the commit's valid files that have one of `roles`, and append the errors to `problems`."""
     tree = access.documents.tree(commit)
     contents = access.documents.contents([entry.oid for path, entry in tree.items() if access.paths.owns(path)])
     for path, entry in tree.items():
@@ -246,6 +262,10 @@ def _artifact_problems(checked: list[_CheckedFile]) -> Iterator[NylError]:
 
 
 def _unreadable_refs(access: StateAccess, tips: RefTips) -> Iterator[NylError]:
+    """Yield an error for the lease and for each per-run ref that cannot be read.
+
+    An evidence ref keeps the run ref of an imported run, and a signals ref has the holds that were sent to a run.
+    """
     reader = access.coordination
     reads: list[Callable[[], object]] = [partial(reader.lease, tips.lease)] if tips.lease else []
     for kind in (RunRefKind.RUNS, RunRefKind.EVIDENCE):
@@ -336,6 +356,11 @@ def _state_commits(access: StateAccess, tip: str) -> Iterator[tuple[str, Transit
 def _commit_problem(
     record: TransitionRecord, read_trailer: str, index_of: dict[str, int], *, index: int, previous_index: int
 ) -> str | None:
+    """Return the end of the sentence "Commit X ...", or None if the commit is valid.
+
+    `index_of` numbers the ref's commits from its root. `index` is this commit's number, and `previous_index` that of
+    the environment's previous change.
+    """
     if OPERATION not in record.trailers:
         # A squashed history starts with a commit that nyl did not write.
         is_root = index == 0
@@ -343,6 +368,7 @@ def _commit_problem(
     read_commit = record.trailers.get(read_trailer)
     if read_commit is None:
         return None
+    # The run must have read the previous change, or a later commit that precedes this one.
     if read_commit in index_of and previous_index <= index_of[read_commit] < index:
         return None
     return f"is based on {read_commit}, which is not the preceding state"
@@ -359,7 +385,7 @@ def _commit_error(access: StateAccess, ref: str, commit: str, why: str) -> NylEr
 
 
 def _repeated_lease_breaks(access: StateAccess, ref: str, tip: str) -> Iterator[NylError]:
-    """Check that each lease break is recorded once, including in commits that change no file."""
+    """Check that no `nyl lease break` is recorded twice, including in commits that change no file."""
     recorded_in: dict[str, str] = {}
     for entry in reversed(list(transitions(access, tip))):
         for broken in _lease_breaks(entry.record):
@@ -370,6 +396,11 @@ def _repeated_lease_breaks(access: StateAccess, ref: str, tip: str) -> Iterator[
 
 
 def _lease_breaks(record: TransitionRecord) -> Iterator[str]:
+    """Yield "TIME by PERSON" for each `nyl lease break` in a commit's summary.
+
+    The summary has the form `leaseBroken: {at: ..., by: ..., earlier: [{at: ..., by: ...}]}`, where `earlier` is
+    optional.
+    """
     last = record.summary.get("leaseBroken")
     if not isinstance(last, dict):
         return

@@ -1,4 +1,20 @@
-"""Read local work that has diverged from the remote state, and write it to run refs for the remote to import."""
+"""Publish the results of --local runs as run refs, because the remote state has changed since those runs began.
+
+While the Git host is down, `nyl reconcile --local` commits to the clone's own state refs, the "local copy".
+`nyl state publish` normally pushes this "local work". Suppose, however, that CI has deployed first:
+
+    the remote        base --- CI's run
+    the local copy    base --- local run 1 --- local run 2
+
+The local commits cannot be pushed, so `engine/commands/local_state.py` takes these steps:
+
+1. `read_diverged` reconstructs each local run from its transition commits, with the state before and after it.
+2. The caller converts those differences to the contents of run refs, and adds the `interrupted` runs.
+3. `write_runs` commits those contents, and `push_runs` pushes them. The next reconcile imports them as dead runs.
+
+The import looks for newer results since the commit that a run read, its `read_observed`. The remote never receives the
+local commits, so a run that read one of them counts as having read `base`.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -26,17 +42,18 @@ _LOCAL_COPY = "in the local copy"
 
 
 class DivergedWork(Struct, frozen=True):
-    """An environment's unpublished work, and the remote state that it is published to."""
+    """An environment's local work, and the remote state that it has diverged from."""
 
     access: StateAccess
     tips: RefTips
     """The environment's refs on the remote."""
     remote: StateSnapshot
     work: LocalWork
+    """Its `ahead` has the local tips of the unpublished state refs, and its `runs` the local dead runs."""
     base: str
     """The last observed commit that both sides have."""
     runs: tuple[LocalRun, ...]
-    """The runs that wrote a local transition, oldest first."""
+    """The runs that wrote a local transition commit, oldest first."""
     latest: StateSnapshot
     """The newest local state."""
     environments: frozenset[str]
@@ -44,7 +61,7 @@ class DivergedWork(Struct, frozen=True):
 
     @property
     def interrupted(self) -> dict[str, RunRef]:
-        """The local runs without a transition. Those that read a local commit count as having read `base`."""
+        """The run refs of the local runs that ended without a transition commit, by run ID."""
         local_commits = set(commits_beyond(self.access.repository, self.work.ahead, self.tips.commits))
         runs = dict(self.work.runs)
         for run, contents in self.work.runs.items():
@@ -54,10 +71,10 @@ class DivergedWork(Struct, frozen=True):
 
 
 def read_diverged(access: StateAccess) -> DivergedWork:
-    """Fetch the remote state and read the local work that it lacks. `access` is the remote's.
+    """Fetch the remote state through `access`, and read the local work that it lacks.
 
-    Raises NYL-STATE-UNPUBLISHED unless the local commits are transitions of the same state, and the errors of
-    `check_no_local_run`.
+    Raises NYL-STATE-UNPUBLISHED unless the local commits are transition commits of the same state. Raises
+    NYL-LEASE-HELD or NYL-LEASE-BROKEN if the local copy's lease is held or broken.
     """
     refs = access.refs
     tips = access.look()
@@ -78,10 +95,11 @@ def read_diverged(access: StateAccess) -> DivergedWork:
     observed_by_run = _by_run(observed_commits, refs.environment)
     runs: list[LocalRun] = []
     try:
-        for run in sorted({*desired_by_run, *observed_by_run}):
+        for run in sorted({*desired_by_run, *observed_by_run}):  # Run IDs sort by time.
             runs.append(_local_run(access, run, desired_by_run.get(run, []), observed_by_run.get(run, []), base))
-    except NylError as error:
+    except NylError as error:  # For example, a run moved or deleted the state, which then cannot be read.
         raise _not_importable(access, work, tips) from error
+    # The time of `nyl state init` identifies a state.
     is_other_state = any(run.after.record.initialized_at != remote_state.record.initialized_at for run in runs)
     if is_other_state:
         raise _not_importable(access, work, tips)
@@ -94,14 +112,17 @@ def read_diverged(access: StateAccess) -> DivergedWork:
 def write_runs(
     diverged: DivergedWork, runs: Mapping[str, RunRef], holds: Mapping[str, Mapping[str, Hold]], committer: Committer
 ) -> list[RefUpdate]:
-    """Write the commits of run refs and of their holds, and return the updates that publish them.
+    """Write a commit for each run ref in `runs`, and return the updates that publish them. Nothing is pushed yet.
 
-    Refs that the remote already has are skipped, so that an interrupted publication can be repeated.
+    `holds` maps a run ID to the holds that the run placed, by unit. They are written to the run's "signals ref", from
+    which the import reads them. Refs that the remote already has are skipped, so that an interrupted
+    `nyl state publish` can be repeated.
     """
     refs = diverged.access.refs
     specs = {refs.run(run): _run_commit(contents, committer) for run, contents in runs.items()}
     for run, holds_by_unit in holds.items():
         specs[refs.signals(run)] = _holds_commit(refs.environment, holds_by_unit, committer)
+    # Start with the per-run refs that the local copy already has. A new commit replaces the update of the same ref.
     updates = {update.ref: update for update in run_updates(diverged.work)}
     new_commits = diverged.access.writer.write(list(specs.values()))
     for ref, commit in zip(specs, new_commits, strict=True):
@@ -129,7 +150,7 @@ def _local_commits(access: StateAccess, work: LocalWork, tips: RefTips, ref: str
 
 
 def _by_run(commits: Iterable[TransitionCommit], environment: str) -> dict[str, list[TransitionCommit]]:
-    """Group an environment's commits by run. A run writes a second transition for holds that arrive late."""
+    """Group an environment's commits by run ID. A run writes a second transition for holds that arrive late."""
     runs: dict[str, list[TransitionCommit]] = {}
     for commit in commits:
         trailers = commit.record.trailers
@@ -141,6 +162,11 @@ def _by_run(commits: Iterable[TransitionCommit], environment: str) -> dict[str, 
 def _local_run(
     access: StateAccess, run: str, desired: list[TransitionCommit], observed: list[TransitionCommit], base: str
 ) -> LocalRun:
+    """Reconstruct a run from its commits on the `desired` and `observed` refs, of which one list may be empty.
+
+    The run deleted its run ref when it ended, so the record is rebuilt from the trailers of its first commit. That
+    commit's time replaces both the start time and the deadline.
+    """
     first = (desired or observed)[0]
     trailers = first.record.trailers
     desired_before, desired_after = _before_and_after(access, desired, trailers[commit_message.READ_DESIRED])
@@ -166,6 +192,7 @@ def _local_run(
 
 
 def _before_and_after(access: StateAccess, commits: list[TransitionCommit], read_commit: str) -> tuple[str, str]:
+    """Return a state ref's tips before and after a run's `commits`. Without any, both are the commit that it read."""
     if not commits:
         return read_commit, read_commit
     return _parent(access, commits[0]), commits[-1].commit
@@ -178,7 +205,8 @@ def _parent(access: StateAccess, child: TransitionCommit) -> str:
 def _run_commit(contents: RunRef, committer: Committer) -> CommitSpec:
     files = RunLayout().files(Batch(checkpoints=contents.checkpoints, starting=contents.desired))
     revisions = sorted({document.source_revision for document in contents.desired.values()})
-    # The run ref keeps the worktree snapshots that the units ran from, until they are archived.
+    # A unit that ran with --worktree refers to a commit of the uncommitted files. As parents, such commits stay
+    # reachable until the import adds them to the state's history. `from_nothing` leaves their files out of this commit.
     worktree_commits = [commit for revision in revisions if (commit := snapshot_of(revision))]
     spec = committer.run(replace(contents.record, local=True), files, parents=worktree_commits)
     return replace(spec, from_nothing=True)
@@ -192,5 +220,6 @@ def _holds_commit(environment: str, holds: Mapping[str, Hold], committer: Commit
 
 
 def _not_importable(access: StateAccess, work: LocalWork, tips: RefTips) -> NylError:
+    """Return NYL-STATE-UNPUBLISHED for local work that cannot be published as runs."""
     ref = next(iter(work.ahead))
     return remote_moved(access.refs, ref, tips.commits[ref], access.remote.description)

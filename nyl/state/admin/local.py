@@ -3,9 +3,13 @@
 For example, `nyl reconcile --local` commits to the clone's own state refs during an outage. `check_published` then
 stops commands that use the remote, until `publish` pushes that work or `drop` discards it.
 
-`local_work` finds the work by comparing the local refs with the remote's tips. `check_published` and `publish` start
-with the tips that nyl remembers from this environment's last fetch or push, and fetch only if those lack something.
-`drop` never fetches.
+`local_work` finds the work by comparing the local refs with the remote's tips. The callers obtain those differently:
+
+* `check_published` and `publish` first use the "remembered" tips, from nyl's last fetch or push of this environment.
+  If that finds work, they fetch and compare again. `seen.check` rejects a fetched history that has lost commits.
+* `drop` never fetches. It uses the newest tips that the clone knows, even those from `git fetch`.
+
+A lease is "broken" after `nyl lease break`, until the run that imports the dead run records that break in the state.
 """
 
 import json
@@ -65,7 +69,7 @@ class LocalWork(Struct, frozen=True):
     ahead: Mapping[str, str] = {}
     """State ref -> tip, for refs with unpublished commits."""
     claim: LeaseAssessment | None = None
-    """Whether the local lease is available. None if there is no local lease or run."""
+    """The local lease's status, such as free or held, and its holder. None if there is no local lease or run."""
     lease: Lease | None = None
     runs: Mapping[str, RunRef] = {}
     """The dead runs that no transition has recorded, or all local runs while one may be alive."""
@@ -121,14 +125,17 @@ def check_published(access: StateAccess) -> None:
 
 
 def check_no_local_run(refs: StateRefs, work: LocalWork) -> None:
-    """Raise NYL-LEASE-HELD if a local run may be alive, or NYL-LEASE-BROKEN if a local break is unrecorded."""
+    """Raise NYL-LEASE-HELD if a local run may be alive, or NYL-LEASE-BROKEN if the local lease is broken."""
     assessment = work.claim
     if assessment is not None and (assessment.status is LeaseAvailability.HELD or breaks_of(work.lease)):
         raise local_lease_unavailable(refs, assessment)
 
 
 def commits_beyond(repository: Repository, tips: Mapping[str, str], known: Mapping[str, str]) -> list[str]:
-    """Return the commits in `tips` but not in `known`, newest first, without archived inputs."""
+    """Return the commits in `tips` but not in `known`, newest first.
+
+    Only first parents count. Other parents merely keep a run's inputs reachable, such as the commit of --worktree.
+    """
     if not tips:
         return []
     listing = repository.checked("rev-list", "--first-parent", *dict.fromkeys(tips.values()), "--not", *known.values())
@@ -163,21 +170,23 @@ class Dropped(Struct, frozen=True):
 def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
     """Move local work to a backup ref in one transaction, without contacting the remote.
 
-    `access` is the remote's, `local` the local copy's. Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a
-    state ref is checked out, and NYL-STATE-IN-USE if another environment's work would be dropped too.
+    `access` reads the remote's state, and `local` the local copy. The local copy's refs are in `access.repository`.
+
+    Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
+    another environment's work would be dropped too.
     """
     # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
     remote_tips = access.seen.newest_known_tips()
-    local_refs = EmbeddedRemote(access.repository)
+    local_refs = EmbeddedRemote(access.repository)  # Its `push` updates the local repository's own refs.
     work = local_work(access, remote_tips)
-    # Marker refs remember the local copy's tips, so the next --local run would report the reset as a rewritten history.
-    # They are deleted even without work, because the local refs may already have been deleted with Git.
+    # Private refs remember the local copy's tips. If they remained, the next --local run would report the reset as a
+    # rewritten history. They are deleted even without work, because the local refs may have been deleted with Git.
     seen_ref_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
     if work.is_nothing:
         local_refs.push(seen_ref_deletions)
         return Dropped()
-    local.check_movable()
+    local.check_movable()  # Raises if a state ref is checked out.
     commits = commits_beyond(access.repository, work.ahead, remote_tips)
     records = [parse_transition(access.message(commit)) for commit in commits]
     _check_other_environments(access, work, records, request)
@@ -247,12 +256,15 @@ class Published(Struct, frozen=True):
 def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
-    Holds the remote's lease so that no run starts from outdated state, but does not import the remote's dead runs.
-    Work that `has_diverged` stays in the local copy; `admin.diverged` publishes it as runs.
+    If the remote has the state, this holds its lease, so that no run starts from outdated state. It does not import the
+    remote's dead runs. If the remote has gained commits that the local copy lacks, the result `has_diverged`: the work
+    stays in the local copy, and `admin.diverged` publishes it as runs.
 
-    Raises NYL-LEASE-HELD during a local or remote run; NYL-LEASE-BROKEN if a local run must be imported first, or a
-    remote one and there is nothing to publish; NYL-STATE-DIVERGED if the remote lost commits; and push errors. Nothing
-    is written in those cases.
+    Nothing is written after a push error, or after one of these:
+
+    * NYL-LEASE-HELD: a local or remote run is in progress.
+    * NYL-LEASE-BROKEN: the local lease is broken. If there is nothing to publish, the remote's lease counts too.
+    * NYL-STATE-DIVERGED: the remote has lost commits.
     """
     access = online.access
     work = local_work(access, access.seen.remembered_tips())
@@ -264,6 +276,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     access.seen.check(fetched.commits)
     remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
     if remote_has_no_state:
+        # For example, the state was created with --local. `take` would fail, because it also reads the state.
         published = _push_work(access, work, fetched)
     else:
         session = online.take(request, wait)
@@ -280,12 +293,14 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
 
 
 def await_import(online: StateStore, request: "RunRequest", wait: timedelta | None) -> None:
-    """Wait up to `wait` for a break of the remote lease to be recorded. Raises NYL-LEASE-BROKEN.
+    """If the remote's lease is broken, wait up to `wait` for its dead run to be imported. Raises NYL-LEASE-BROKEN.
 
-    Not used while there is unpublished work, because this clone cannot import the dead run until that is published.
+    Do not call this while there is unpublished work, because this clone cannot import the dead run until that work is
+    published.
     """
     access = online.access
     if breaks_of(access.lease(access.look())):
+        # A request that does not import cannot take a broken lease, so `take` does the waiting.
         online.take(replace(request, imports=False), wait).release()
 
 
@@ -303,6 +318,7 @@ def _push_under_lease(access: StateAccess, session: "Session") -> Published:
 
 
 def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Published:
+    """Push the local commits and runs. `before` has the remote's expected tips. Raises NYL-PUSH-REFUSED."""
     refs = access.refs
     check_no_local_run(refs, work)
     runs = tuple(sorted(work.runs))
@@ -312,6 +328,7 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
     result = access.push(updates, "local work")
     tips = {**before.commits, **work.ahead}
     if not result.accepted:
+        # The push may have succeeded although its response was lost.
         after = access.look()
         if any(after.at(update.ref) != update.new for update in updates):
             raise push_refused(refs, result, access.remote.description)
@@ -320,7 +337,11 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
 
 
 def run_updates(work: LocalWork) -> list[RefUpdate]:
-    """Return the updates that publish the unimported runs, the signals refs with their holds, and all evidence refs."""
+    """Return the updates that publish the local copy's per-run refs.
+
+    Those are each unimported run's run ref and its signals ref, which has the holds that were sent to it. They also
+    include all evidence refs, which keep an imported run's checkpoints while an uncertain unit may need them.
+    """
     tips = work.tips
     refs = tips.refs
     wanted = {
@@ -329,7 +350,8 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, tips.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in tips.commits.items() if ref in wanted]
-    # A run that died between its transition and its release has not yet turned the runs that it retired into evidence.
+    # A LANDED lease belongs to a run that wrote its transition commit, but died before its release. That release would
+    # have turned the run refs in `retired` into evidence refs, so publish them as such.
     if work.lease and work.lease.state is LeaseState.LANDED:
         run_tips = tips.of_runs(RunRefKind.RUNS)
         updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]

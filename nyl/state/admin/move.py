@@ -1,4 +1,11 @@
-"""Copying a state and its history to another location (`nyl state move`)."""
+"""Copy a state and its history to another location, for `nyl state move`.
+
+Suppose that dev's state moves to a separate repository. The caller takes the lease at the old location, the `source`.
+`copy_state` then pushes one commit to each state ref of the `target`, with the source's tip as a parent. Finally, the
+caller marks the source as moved. If the environment is renamed too, it calls `copy_renamed` instead.
+
+A state has two "halves", desired and observed. Each usually has its own ref, but both can share one.
+"""
 
 from collections.abc import Mapping
 
@@ -32,11 +39,13 @@ class MoveCommit(Struct, frozen=True):
 def copy_state(
     source: StateAccess, target: StateAccess, snapshot: StateSnapshot, arrival: MoveCommit
 ) -> dict[str, str]:
-    """Copy a state with its history and evidence to `target`, and return the target's state tips.
+    """Copy a state with its history to `target`, and return the target's state tips.
 
-    `snapshot` must have been read under the source's lease. An earlier attempt's result is reused, and a mirror of the
-    source is replaced. Raises NYL-STATE-EXISTS if the target has another state or is the source itself, NYL-LEASE-LOST
-    if that can no longer be determined, and NYL-PUSH-REFUSED.
+    `snapshot` must have been read under the source's lease, and `arrival` describes the new commits. An earlier
+    attempt's result is reused, and a mirror of the source is replaced.
+
+    Raises NYL-STATE-EXISTS if the target has another state or is the source itself, NYL-LEASE-LOST if the source has
+    lost the lease that distinguishes it from the target, and NYL-PUSH-REFUSED.
     """
     _check_distinct(source, target, snapshot)
     tips = target.look()
@@ -47,10 +56,12 @@ def copy_state(
     if not is_mirror:
         if _is_already_copied(target, tips, snapshot):
             return {ref: tips.commits[ref] for ref in refs.state}
-        check_free(target, tips)
+        check_free(target, tips)  # Raises unless the refs can take a new state.
+    # Evidence refs keep the checkpoints that an uncertain unit may need.
     evidence = {refs.evidence(run): ref.commit for run, ref in snapshot.evidence.items()}
     for commit in dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit, *evidence.values())):
         hand_over(commit, giver=source.repository, taker=target.repository)
+    # A mirror's tips are already in the source's history, so the new commits need only the source's tips as parents.
     tips_to_build_on = {} if is_mirror else tips.commits
     commits = _write_move_commits(source, target, tips_to_build_on, snapshot, arrival)
     updates = [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()]
@@ -61,19 +72,21 @@ def copy_state(
 def copy_renamed(
     source: StateAccess, target: StateAccess, snapshot: StateSnapshot, renamed: Transition, committer: Committer
 ) -> dict[str, str]:
-    """Copy a state to `target` with the rewritten documents of `renamed`, and return the target's state tips.
+    """Copy a state to `target` under a new environment name, and return the target's state tips.
 
-    Raises NYL-STATE-EXISTS if that would overwrite other results, NYL-LEASE-HELD and NYL-PUSH-REFUSED.
+    `renamed` has the documents with the new name. Evidence refs are not copied, so the caller must check that no unit
+    needs one. Raises NYL-STATE-EXISTS if the copy would overwrite other results, NYL-LEASE-HELD and NYL-PUSH-REFUSED.
     """
     tips = target.look()
     paths = target.paths
     halves = _halves(target, snapshot)
-    target.check_unclaimed(tips)
+    target.check_unclaimed(tips)  # Raises if the target's lease is held or broken.
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     files_by_ref = {ref: FileChanges() for ref in target.refs.state}
     rewritten = (desired_files(paths, renamed), observed_files(paths, renamed, snapshot))
     for half, rewritten_files in zip(halves, rewritten, strict=True):
         hand_over(half.commit, giver=source.repository, taker=target.repository)
+        # Copy every file, and then replace the rewritten documents and state.yaml.
         files_by_ref[half.ref] |= _files(source, target, half)
         files_by_ref[half.ref] |= rewritten_files | record_files(paths, renamed)
     message = format_transition(renamed.headline, renamed.summary, renamed.trailers)
@@ -89,21 +102,24 @@ def copy_renamed(
 
 
 def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: FileChanges) -> list[str]:
-    """Return the files of a state that is empty, was moved away, or is the copy from an interrupted attempt.
+    """Return the paths of the target state's files at `tip`, which `new_files` may replace.
 
-    Raises NYL-STATE-EXISTS for any other state.
+    That is allowed if the state was deleted or moved away, is empty, or is the copy from an interrupted attempt. Raises
+    NYL-STATE-EXISTS for any other state, and for refs that never had this state and cannot take a new one.
     """
     record = target.documents.record(tip)
     paths = target.paths
     tree = {path: entry.oid for path, entry in target.documents.tree(tip).items() if paths.owns(path)}
-    if record is None:
+    if record is None:  # There is no state.yaml.
         if not was_state_deleted(target, tip):
             check_free(target, tips)
     elif record.moved is None:
         contents = target.documents.contents(tree.values())
+        # Apart from these two records, an empty state has no files, and an earlier copy has only `new_files`.
         compared_paths = tree.keys() - {paths.state, paths.environment}
         has_other_results = any(contents[tree[path]] != new_files.get(path) for path in compared_paths)
         name = target.refs.environment
+        # A run ref can have results that the files do not show yet.
         if has_other_results or record.environment != name or tips.of_runs(RunRefKind.RUNS):
             raise NylError(
                 Code.STATE_EXISTS,
@@ -119,8 +135,10 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: 
 
 
 def _push(target: StateAccess, updates: list[RefUpdate], commits: dict[str, str]) -> dict[str, str]:
+    """Push the updates, and return `commits`, the new state tips. Raises NYL-PUSH-REFUSED."""
     result = target.push(updates, "moved state")
     if not result.accepted:
+        # The push may have succeeded although its response was lost.
         after = target.look()
         if any(after.at(ref) != commit for ref, commit in commits.items()):
             raise push_refused(target.refs, result, target.remote.description)
@@ -131,8 +149,10 @@ def _push(target: StateAccess, updates: list[RefUpdate], commits: dict[str, str]
 def _check_distinct(source: StateAccess, target: StateAccess, snapshot: StateSnapshot) -> None:
     """Raise NYL-STATE-EXISTS if source and target are the same refs, possibly under different URLs.
 
-    A move marker would then end the only copy of the state. The newly taken lease identifies the source, because no
-    earlier copy can have it. Raises NYL-LEASE-LOST if the source no longer has it.
+    Marking the source as moved would then disable the only copy of the state. The caller has just taken the source's
+    lease, so no earlier copy can have that lease commit: a target that has it is the source.
+
+    This test is valid only while the source still has the lease. Otherwise, raise NYL-LEASE-LOST.
     """
     refs = target.refs
     lease_ref = source.refs.lease
@@ -156,7 +176,7 @@ def _check_distinct(source: StateAccess, target: StateAccess, snapshot: StateSna
 
 
 def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
-    """Check whether the target's tips are all in the source's history."""
+    """Return whether the target is a current or outdated mirror: its tips are all in the source's history."""
 
     def is_contained(half: _Half) -> bool:
         tip = tips.at(half.ref)
@@ -168,7 +188,7 @@ def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot
 
 
 def _is_already_copied(target: StateAccess, tips: RefTips, snapshot: StateSnapshot) -> bool:
-    """Check whether the target has a state that descends from this snapshot."""
+    """Return whether an earlier attempt has pushed the copy: the target has a state that descends from `snapshot`."""
     for half in _halves(target, snapshot):
         tip = tips.at(half.ref)
         if tip is None or target.documents.find(tip, target.paths.state) is None:
@@ -196,7 +216,7 @@ def _halves(target: StateAccess, snapshot: StateSnapshot) -> tuple[_Half, _Half]
 def _write_move_commits(
     source: StateAccess, target: StateAccess, tips: Mapping[str, str], snapshot: StateSnapshot, arrival: MoveCommit
 ) -> dict[str, str]:
-    """Write the arrival commits on top of `tips`; a ref without a tip starts from an empty tree."""
+    """Write each target ref's commit on top of `tips`, and return them by ref. Without a tip, start with no files."""
     specs = []
     for ref in target.refs.state:
         halves = [half for half in _halves(target, snapshot) if half.ref == ref]

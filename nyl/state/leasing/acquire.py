@@ -1,4 +1,12 @@
-"""Acquiring a lease: one push that assumes the lease is free, then one fetch to confirm it.
+"""Acquire an environment's lease: push as if it were free, then fetch to confirm it.
+
+`take` is the entry point. Suppose that run B calls it while run A has the lease:
+
+1. B pushes its lease, its run ref and its "signals ref", on which `nyl hold` can send it holds. The push expects that
+   there is no lease, so it fails.
+2. B fetches, and finds A's lease. It polls until A has released it, or until the wait is over.
+3. B pushes again, now expecting the lease that it last fetched, if any. The next fetch finds B's own lease.
+4. B checks that no other run ref blocks it, and returns a `Grant` with the dead runs to import.
 
 The push result is not trusted. A push can fail after the remote accepted it, or succeed because another runner pushed
 the same object. A lease commit contains a random nonce, so a run owns the lease exactly if its commit is on the ref.
@@ -49,7 +57,10 @@ _CLOCK_TOLERANCE = timedelta(minutes=1)
 _REJECTION_RETRIES = 1
 """Retries of a rejected push when the lease has not moved: another run may have taken and released it."""
 _RACE_RETRIES = 8
-"""The same limit when Git reported a competing writer. It guards against remotes that list refs inconsistently."""
+"""The same limit if the push was "outpaced": Git found that a ref did not have its expected value.
+
+It guards against remotes that list refs inconsistently.
+"""
 
 
 def _never_cancelled() -> bool:
@@ -57,23 +68,26 @@ def _never_cancelled() -> bool:
 
 
 class RunRequest(Struct, frozen=True):
-    """A request for an environment's lease. `term` covers the first phase, including the grace period."""
+    """A run's request for an environment's lease."""
 
     run: str
+    """The run's ID."""
     operation: str
     runner: str
     identity: Identity
     source_commit: str
     term: timedelta
+    """How long the new lease lasts, including `lease_grace`. The run extends it when it starts units."""
     archive: tuple[str, ...] = ()
-    """Commits to keep reachable from the run ref and the observed ref, such as a worktree snapshot."""
+    """Commits to keep reachable from the run ref and the observed ref, such as the one that --worktree creates."""
     imports: bool = False
-    """Whether the operation imports dead runs, which it must do to take over an expired or broken lease."""
+    """Whether the operation imports dead runs. It must, to take over from one or after `nyl lease break`."""
     keeps_run_ref: bool = True
     """Whether the operation runs units and so needs a run ref for their results."""
     given_up: Callable[[], bool] = _never_cancelled
     """Returns True once the operation is cancelled."""
     handover: Handover = field(default_factory=Handover)
+    """Lets the previous environment's run push this lease together with its own release."""
     retry_timeout: timedelta = timedelta(0)
     """How long the holder retries its pushes during an outage."""
     saved_runs: SavedRuns | None = None
@@ -82,7 +96,7 @@ class RunRequest(Struct, frozen=True):
     """The person who selected the source commit with --source."""
 
     def first_lease(self, environment: str, now: Instant, taken_over: tuple[Break, ...]) -> Lease:
-        """Return the initial lease."""
+        """Return the initial lease. `taken_over` lists the uses of `nyl lease break` that the run has to record."""
         return Lease(
             environment=environment,
             run=self.run,
@@ -111,16 +125,21 @@ class RunRequest(Struct, frozen=True):
 
 
 def take(access: StateAccess, request: RunRequest, wait: timedelta | None) -> Grant:
-    """Acquire the environment's lease, waiting up to `wait`. An importer also takes it over from dead runs.
+    """Acquire the environment's lease, waiting up to `wait` for it to become available.
 
-    Raises NYL-LEASE-HELD for a live run, NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED for an unimported run, and
-    NYL-PUSH-REFUSED if the remote rejects or hides leases. This run's refs are removed on failure.
+    Raises NYL-LEASE-HELD for a live run. Unless the request `imports`, raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED
+    for a dead run that must be imported. Raises NYL-PUSH-REFUSED if the remote rejects or hides leases. This run's refs
+    are removed on failure.
     """
     return _Acquisition(access, request, wait).acquire()
 
 
 def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers | None = None) -> LeasePush:
-    """Write a run's first commits, without pushing them. By default, the lease is expected to be free."""
+    """Write the first commits of a run's refs, and return the updates that take the lease, without pushing them.
+
+    `replaced` has the lease to replace, and in `tidying`, the deletions of earlier runs' refs that have nothing to
+    import. Without it, the push expects that there is no lease.
+    """
     refs = access.refs
     now = access.clock.now()
     replaced = replaced or Leftovers()
@@ -135,14 +154,18 @@ def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers 
     position = Position(lease, run, lease_commit, run_tip, run_commit=None, signals_commit=None)
     if request.keeps_run_ref:
         updates.append(RefUpdate(refs.run(request.run), new=run_tip, expected=None))
-        # The signals ref exists from the start, so that each checkpoint can assert that no hold has moved it.
+        # A new hold is a commit on the signals ref. The ref exists from the start, so that each push of a checkpoint
+        # can name its expected commit, and fail if a hold has arrived.
         updates.append(RefUpdate(refs.signals(request.run), new=run_tip, expected=None))
         position = replace(position, run_commit=run_tip, signals_commit=run_tip)
     return LeasePush(access, committer, position, tuple(updates))
 
 
 def _depends_on_clock(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
-    """Check whether a deadline is the only reason to consider a run dead."""
+    """Return whether the lease or a run is still marked as active, but has passed its deadline at `now`.
+
+    Always False for a lease in another state than HELD, such as a broken one.
+    """
     if lease is not None and lease.state is not LeaseState.HELD:
         return False
     deadlines = [ref.record.deadline for ref in runs.values() if ref.record.state is RunState.RUNNING]
@@ -152,22 +175,28 @@ def _depends_on_clock(lease: Lease | None, runs: Mapping[str, RunRef], now: Inst
 
 
 class _Acquisition:
+    """One call of `take`."""
+
     def __init__(self, access: StateAccess, request: RunRequest, wait: timedelta | None) -> None:
         self._access = access
         self._request = request
         self._wait = wait
         self._wait_deadline = access.clock.monotonic() + (wait.total_seconds() if wait else 0.0)
         self._known_runs: dict[str, RunRef] = {}
+        """The run refs that were already read or written, by run ID."""
         self._refusals = 0
+        """The number of consecutive pushes that failed although the lease had not moved."""
         self._retry_pauses = attempts(access.clock.sleep, limit=None)
-        next(self._retry_pauses)  # The first attempt has no pause.
+        next(self._retry_pauses)  # Each later `next` sleeps, but the first one does not.
 
     def acquire(self) -> Grant:
+        """Push, fetch and wait in turn, until the lease is granted or a step raises an error."""
         request = self._request
-        replaced = Leftovers()
+        replaced = Leftovers()  # The first push expects that there is no lease.
         while True:
             if request.given_up():
                 raise operation_cancelled(self._access.refs.environment, request.operation)
+            # The previous environment's run may already have pushed this lease.
             push = request.handover.claim(request.run)
             if push is None:
                 push = prepare_lease(self._access, request, replaced)
@@ -179,6 +208,7 @@ class _Acquisition:
                 grant = self._grant_or_withdraw(position, tips, replaced)
                 if grant is not None:
                     return grant
+                # Another run's ref blocks this run, so the lease was released again. Fetch, and wait for the other run.
                 tips = self._access.look()
             else:
                 self._handle_failed_push(position, result, tips, expected_lease=replaced.commit)
@@ -189,7 +219,10 @@ class _Acquisition:
         return Committer(self._request.identity, self._access.clock.now())
 
     def _push_and_fetch(self, push: LeasePush) -> tuple[PushResult, RefTips]:
-        """Push and fetch. Withdraw if the outcome cannot be determined."""
+        """Push, unless the push was already accepted during a handover, and then fetch all of the environment's refs.
+
+        After an exception, the lease may or may not have been taken, so try to release it.
+        """
         try:
             result = push.result or self._access.push(push.updates, "lease")
             return result, self._access.look()
@@ -200,23 +233,24 @@ class _Acquisition:
     def _handle_failed_push(
         self, position: Position, result: PushResult, tips: RefTips, *, expected_lease: str | None
     ) -> None:
+        """Clean up after a push that did not obtain the lease. Raise NYL-PUSH-REFUSED if a retry would not help."""
         self._delete_run_refs(tips, position)
         # The remote accepted the lease but does not list it. Other runs could not see it either.
         if result.accepted and tips.lease is None:
             withdraw(self._access, self._committer, position, self._known_runs)
             raise coordination_hidden(self._access.refs)
         has_lease_moved = tips.lease != expected_lease
-        if has_lease_moved:
+        if has_lease_moved:  # Another writer explains the failure.
             self._refusals = 0
             return
         limit = _RACE_RETRIES if result.outpaced else _REJECTION_RETRIES
         if self._refusals >= limit or not result.answered:
             raise push_refused(self._access.refs, result, self._access.remote.description)
         self._refusals += 1
-        next(self._retry_pauses)
+        next(self._retry_pauses)  # Sleep before the next push.
 
     def _delete_run_refs(self, tips: RefTips, position: Position) -> None:
-        """Delete this run's refs if the remote accepted them but rejected the lease."""
+        """Delete this run's run and signals refs, if the remote accepted them but rejected the lease."""
         refs = self._access.refs
         commit = position.run_commit
         existing = [ref for ref in (refs.run(self._request.run), refs.signals(self._request.run)) if tips.at(ref)]
@@ -224,6 +258,7 @@ class _Acquisition:
             self._access.push([RefUpdate(ref, new=None, expected=commit) for ref in existing], "withdrawal")
 
     def _grant_or_withdraw(self, position: Position, tips: RefTips, replaced: Leftovers) -> Grant | None:
+        """Return the grant. If there is none, release the lease and delete this run's refs."""
         try:
             grant = self._grant(position, tips, replaced)
         except BaseException:
@@ -234,10 +269,14 @@ class _Acquisition:
         return grant
 
     def _grant(self, position: Position, tips: RefTips, replaced: Leftovers) -> Grant | None:
-        """Return the grant, or None if run refs without a lease block it."""
+        """Return the grant for a lease that this run has just taken, or None if another run's ref blocks it.
+
+        A run ref can exist without a lease. For example, a cancelled run releases its lease but leaves its results.
+        """
         assessment, other_runs, holds = self._read_status(tips, replaced.lease)
         if not self._is_available(assessment):
             return None
+        # The fetch may show more refs with nothing to import than the push has deleted. Try to delete those too.
         already_pushed = set(replaced.tidying)
         deletions = leftovers(tips, replaced.lease, assessment, signalled=holds).tidying
         remaining_deletions = [update for update in deletions if update not in already_pushed]
@@ -247,7 +286,7 @@ class _Acquisition:
         return Grant(position, tips, runs=runs_to_import, holds=holds, replaced=replaced.lease)
 
     def _wait_until_available(self, tips: RefTips) -> Leftovers:
-        """Wait until the lease can be taken, and return the refs to replace."""
+        """Poll until the lease can be taken, and return the lease and the refs that the next push must replace."""
         for attempt in attempts(self._pause, limit=None, backoff=_POLLING):
             if attempt > 1:
                 tips = self._access.look()
@@ -269,7 +308,10 @@ class _Acquisition:
     def _read_status(
         self, tips: RefTips, lease: Lease | None
     ) -> tuple[LeaseAssessment, dict[str, RunRef], dict[str, dict[str, Hold]]]:
-        """Return the lease status, the other runs, and the unrecorded holds."""
+        """Return whether the lease is available, the other runs by ID, and the unrecorded holds by run and unit.
+
+        A hold is unrecorded if it was sent to a run that ended without writing it to the state.
+        """
         own_run = self._request.run
         reader = self._access.coordination
         now = self._access.clock.now()
@@ -277,7 +319,7 @@ class _Acquisition:
         other_runs = {run: ref for run, ref in self._known_runs.items() if run != own_run}
         # Reading the server's time costs a round trip, so it is read only when a deadline decides.
         if _depends_on_clock(lease, other_runs, now):
-            now += -self._clock_lead
+            now += -self._clock_lead  # An Instant cannot subtract a duration.
         signals_tips = {run: commit for run, commit in tips.of_runs(RunRefKind.SIGNALS).items() if run != own_run}
         live_runs = other_runs.keys() - dead_runs(lease, other_runs, now)
         holds = reader.unrecorded_holds(signals_tips, lease, live_runs)

@@ -1,8 +1,20 @@
-"""The refs that change hands with a lease: those of the new holder, and those that earlier runs left behind.
+"""Describe the refs that a run receives with a lease, and build the updates that delete them or earlier runs' refs.
 
-A holder that recorded nothing can withdraw its refs, or hand over to the run of the next environment. The refs of
-finished and imported runs are deleted only if they have not moved since they were read, because a run that lost its
-lease can still push results.
+Suppose that run A died while it deployed `db`, and that run B takes over. These refs under `refs/nyl/dev/` are
+involved:
+
+    lease        A's lease, which B replaces
+    runs/A       A's run ref, which B imports
+    signals/A    the "signals ref", to which `nyl hold` pushes holds while A has the lease
+    evidence/A   an "evidence ref": a copy of `runs/A`, kept while an uncertain unit may need A's checkpoints
+
+1. B takes the lease with a `LeasePush`, which also deletes the `Leftovers`: refs that have nothing to import.
+2. A fetch confirms the lease, and B receives a `Grant`.
+3. When B has recorded A's results, it deletes the refs that it has `Consumed`. If `db` may still need A's checkpoints,
+   B "retires" A, which turns the run ref into an evidence ref.
+
+A run that has recorded nothing can instead `withdraw`. An earlier run's ref is deleted only if it has not moved since
+it was read, because a run that lost its lease can still push results.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -25,15 +37,17 @@ from nyl.state.storage.writer import Committer
 
 
 class Position(Struct, frozen=True):
-    """The commits of a run's refs after a push; None for an absent ref."""
+    """A run's lease and run record, and the commits of its lease, run and signals refs after a push."""
 
     lease: Lease
     run: RunRecord
     lease_commit: str
     run_tip: str
-    """The run's last commit, which is the parent of its next one even if the ref was deleted."""
+    """The last commit written for the run ref. It is the parent of the next one, even if the ref was deleted."""
     run_commit: str | None
+    """The run ref's commit on the remote: usually `run_tip`, or None if that ref does not exist."""
     signals_commit: str | None = None
+    """The signals ref's commit on the remote, or None if that ref does not exist."""
 
 
 class LeasePush(Struct, frozen=True):
@@ -53,9 +67,9 @@ class Grant(Struct, frozen=True):
     position: Position
     tips: RefTips
     runs: Mapping[str, RunRef]
-    """Dead runs with something to import."""
+    """The dead runs that have something to import, by run ID."""
     holds: Mapping[str, Mapping[str, Hold]] = {}
-    """Dead run -> its unrecorded holds."""
+    """Dead run -> unit -> a hold on that run's signals ref that no transition commit has recorded."""
     replaced: Lease | None = None
     """The previous lease."""
 
@@ -63,13 +77,15 @@ class Grant(Struct, frozen=True):
 class Handover(Struct):
     """Takes the next environment's lease in the push that releases the current one, which saves a round trip.
 
-    The next run still confirms its lease with a fetch. If the combined push fails, each run repeats its own part.
+    For example, dev's run calls `release`, which also pushes prod's lease. prod's run then calls `claim` instead of
+    pushing, and confirms its lease with a fetch as usual. If the combined push fails, each run repeats its own part.
     Call `withdraw` after the last run.
     """
 
     prepare_next: Callable[[], LeasePush | None] | None = None
     """Returns the lease push of the next run, which must use the same remote. Called at most once."""
     _sent: LeasePush | None = None
+    """The next run's lease push, from when it is sent until it is claimed or withdrawn."""
 
     def release(self, access: StateAccess, updates: Sequence[RefUpdate]) -> PushResult:
         """Push the updates that release a lease, together with the next lease if there is one."""
@@ -84,13 +100,17 @@ class Handover(Struct):
         if result.accepted:
             self._sent = replace(next_push, result=result)
         elif result.answered and result.tries == 1:
-            # The push is atomic, so neither part took effect. After several tries, an earlier one might have.
+            # The remote rejected the only try, and the push is atomic, so neither part took effect.
             self._sent = None
             return access.push(updates, "release")
+        # Without a response, or after several tries, the push may have succeeded anyway. Each run checks with a fetch.
         return result
 
     def claim(self, run: str) -> LeasePush | None:
-        """Return the push that was sent for a run, if any. The caller becomes responsible for its refs."""
+        """Return the lease push that was sent for `run`, if any. The caller becomes responsible for its refs.
+
+        A lease that was taken for a different run is withdrawn.
+        """
         sent_for = self._sent.position.run.run if self._sent is not None else None
         if sent_for != run:
             self.withdraw()
@@ -113,22 +133,28 @@ class Leftovers(Struct, frozen=True):
     """The tip of the lease ref, if there is one."""
     lease: Lease | None = None
     tidying: tuple[RefUpdate, ...] = ()
-    """Deletions of run refs that have nothing left to import."""
+    """The updates that remove the run and signals refs that have nothing left to import."""
 
 
 class Consumed(Struct, frozen=True):
-    """Refs to delete, with their expected commits. A ref that has moved remains for the next importer."""
+    """The refs to delete when a run has recorded their contents.
+
+    Each mapping leads from a run ID to the commit that was read. A ref that has moved remains for the next import.
+    """
 
     runs: Mapping[str, str] = {}
     retired: frozenset[str] = frozenset()
-    """The subset of `runs` kept as evidence refs."""
+    """The subset of `runs` whose run refs become evidence refs."""
     signals: Mapping[str, str] = {}
     evidence: Mapping[str, str] = {}
     """Evidence refs that are no longer needed."""
 
     @classmethod
     def of(cls, grant: Grant, consumption: Consumption) -> "Consumed":
-        """Select the refs of the imported runs, and the signals refs of runs that left only holds."""
+        """Look up the commits of the runs that `consumption` lists by ID.
+
+        Also include the signals refs of the dead runs that left only holds.
+        """
         signals_tips = grant.tips.of_runs(RunRefKind.SIGNALS)
         evidence_tips = grant.tips.of_runs(RunRefKind.EVIDENCE)
         runs = {run: grant.runs[run].commit for run in sorted(consumption.runs) if run in grant.runs}
@@ -145,9 +171,9 @@ class Consumed(Struct, frozen=True):
             {**self.evidence, **other.evidence},
         )
 
-    @renamed(sighting="tips")
+    @renamed(sighting="tips")  # 0.1.0 called the parameter `sighting`
     def updates(self, tips: RefTips) -> list[RefUpdate]:
-        """Return the updates for the refs that are still at their expected commits."""
+        """Return the updates that remove these refs. Skip a ref if the fetched `tips` show that it has moved."""
         refs = tips.refs
         updates: list[RefUpdate] = []
         for run, commit in self.runs.items():
@@ -155,6 +181,7 @@ class Consumed(Struct, frozen=True):
                 updates += _run_ref_removal(tips, run, commit, retired=run in self.retired)
         refs_to_delete = {refs.signals(run): commit for run, commit in self.signals.items()}
         for run, commit in self.evidence.items():
+            # A run that pushed late results can be retired again. Its evidence ref is then updated above instead.
             if run not in self.retired:
                 refs_to_delete[refs.evidence(run)] = commit
         for ref, commit in refs_to_delete.items():
@@ -172,7 +199,10 @@ def withdraw_quietly(access: StateAccess, committer: Committer, position: Positi
 
 
 def withdraw(access: StateAccess, committer: Committer, position: Position, runs: Mapping[str, RunRef]) -> None:
-    """Remove this run's unused refs. A failed push is retried once without the signals ref."""
+    """Release the lease of a run that has recorded nothing, and delete its run and signals refs.
+
+    `runs` are the known run refs, for `lease_after`.
+    """
     refs = access.refs
     run_id = position.run.run
     new_lease_commit = lease_after(access, committer, position, runs)
@@ -181,22 +211,24 @@ def withdraw(access: StateAccess, committer: Committer, position: Position, runs
         updates.append(RefUpdate(refs.run(run_id), new=None, expected=position.run_commit))
     if position.signals_commit:
         signals_deletion = RefUpdate(refs.signals(run_id), new=None, expected=position.signals_commit)
+        # A hold that was sent in the meantime moves the signals ref and fails this push. The ref then has to stay for
+        # the next run, so the push below omits it.
         if access.push([*updates, signals_deletion], "withdrawal").accepted:
             return
-        # A hold that was sent in the meantime moves the signals ref, which then has to stay for the next run.
     access.push(updates, "withdrawal")
 
 
 def lease_after(
     access: StateAccess, committer: Committer, position: Position, runs: Mapping[str, RunRef]
 ) -> str | None:
-    """Return the lease ref's next commit when its holder exits without a transition; None to delete the ref.
+    """Return the new value of the lease ref for a holder that releases it. Usually that is None, which deletes the ref.
 
-    A broken lease that was taken over is restored, because the break is still unrecorded. The records of the dead
-    `runs` identify its original holder.
+    Suppose that a person ran `nyl lease break` on run A. Run B took over the broken lease, but exits without the
+    transition commit that would record this "break". Deleting the lease would lose it, so this function writes and
+    returns a commit that restores A's broken lease. A's record in `runs` supplies its operation, runner and deadline.
     """
     lease = position.lease
-    if not lease.taken_over:
+    if not lease.taken_over:  # the breaks that no transition commit has recorded
         return None
     last_break = lease.taken_over[-1]
     broken_run = runs.get(last_break.run)
@@ -208,11 +240,18 @@ def lease_after(
 
 @renamed(sighting="tips")
 def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signalled: Iterable[str]) -> Leftovers:
-    """Return the refs to replace and delete. Runs in `signalled` have unrecorded holds and keep their signals ref."""
+    """Return the lease that a new holder replaces, and the updates that remove the refs with nothing to import.
+
+    `found` is the assessment of `lease` and the fetched `tips`. The runs in `signalled` have unrecorded holds, and keep
+    their signals refs.
+    """
     signals_tips = tips.of_runs(RunRefKind.SIGNALS)
     runs_with_holds = set(signalled)
     run_tips = tips.of_runs(RunRefKind.RUNS)
+    # A run is stale if it left nothing to import, or if a transition commit has already recorded it.
     stale_tips = {run: run_tips[run] for run in found.stale_runs}
+    # The previous holder may have died between its transition commit and its release. Its lease then lists the runs
+    # that it had yet to retire.
     retired: set[str] = set()
     if lease:
         retired = set(lease.retired) & recorded_runs(lease, stale_tips)
@@ -228,7 +267,10 @@ def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signal
 
 @renamed(sighting="tips")
 def _run_ref_removal(tips: RefTips, run: str, commit: str, retired: bool) -> list[RefUpdate]:
-    """Return the updates that delete a run ref or, if `retired`, turn it into an evidence ref."""
+    """Return the updates that delete a run ref or, if `retired`, turn it into an evidence ref.
+
+    Earlier releases had this as a public function, so moved.json refers to it and the old keyword still works.
+    """
     deletion = RefUpdate(tips.refs.run(run), new=None, expected=commit)
     if not retired:
         return [deletion]

@@ -1,6 +1,11 @@
 """Keep a run's results through an outage of the remote or a full disk.
 
-The run retries its pushes and saves two local copies: a ref in the clone, and a file that works in any clone.
+Suppose that a run has deployed `db`, but cannot push the checkpoint. `Outage` retries the push for ten minutes. The run
+also encodes its run ref as a `SavedRun`, and `SavedRuns` stores that twice: on a ref in the clone, and in a file that
+works in any clone. The returned `SavedCopy` lists the locations.
+
+If a retry succeeds, the copies are discarded. Otherwise the clone's next run loads them, or a person passes the file to
+`nyl recover --from-file`.
 """
 
 import errno
@@ -44,6 +49,7 @@ RETRY_TIMEOUT = timedelta(minutes=10)
 
 _BACKOFF = Backoff(first=2.0, longest=60.0, jitter=(0.75, 1.0))
 _TRANSIENT_CODES = frozenset({Code.REMOTE_UNAVAILABLE, Code.FILE_INACCESSIBLE})
+"""The errors of an unreachable remote and of a full disk."""
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 _REFS = "refs/nyl-saved"
@@ -88,7 +94,7 @@ class SavedRun(Struct, frozen=True):
             if document["digest"] != digest_bytes(_json(spec)):
                 raise _unreadable(origin, "its checksum does not match, so it was modified")
             record = from_plain(RunRecord, spec["run"])
-            if not _RUN_ID.fullmatch(record.run):
+            if not _RUN_ID.fullmatch(record.run):  # The ID becomes part of a ref name.
                 raise ValueError(record.run)
             desired = {unit: from_plain(DesiredUnit, plain) for unit, plain in spec["desired"].items()}
             checkpoints = {
@@ -123,7 +129,11 @@ class SavedCopy(Struct, frozen=True):
 
 
 class Outage:
-    """The current outage of one run. All steps share one timeout, which restarts with `end`."""
+    """Retries the steps of one run, such as its pushes and fetches, during an outage.
+
+    The timeout starts at the first failure, and all later calls of `retry` share it. After `end`, the next failure
+    starts a new one.
+    """
 
     def __init__(self, access: StateAccess, timeout: timedelta, cancelled: Callable[[], bool]) -> None:
         self._access = access
@@ -138,10 +148,12 @@ class Outage:
         self.error = None
 
     def retry(self, step: Callable[[], _T], *, rejections: bool = False, idle: Callable[[], None] | None = None) -> _T:
-        """Repeat `step` until it succeeds, the timeout passes or the run is cancelled, then raise its last error.
+        """Return the result of `step`, and retry it after transient errors.
 
-        With `rejections`, a push that the remote rejects is retried too. Git hosts report some internal errors that
-        way, and Git does not distinguish them from a rule. `idle` is called repeatedly between attempts.
+        Raises the last error after the timeout or a cancellation. `idle` is called repeatedly between attempts.
+
+        If `rejections` is true, a push that the remote rejects is retried too. Git hosts report some internal errors
+        that way, and Git does not distinguish them from a rejection by a rule, such as branch protection.
         """
         clock = self._access.clock
         for attempt in attempts(partial(self._pause, idle), limit=None, backoff=_BACKOFF):
@@ -162,6 +174,7 @@ class Outage:
 
     def _is_transient(self, error: NylError, *, retry_rejections: bool) -> bool:
         code = error.diagnostic.code
+        # Git may have failed because the disk is full. `write_problem` finds out by writing a file in the repository.
         if code is Code.GIT_FAILED:
             return "No space left" in error.diagnostic.message or write_problem(self._access.repository) is not None
         if code in _TRANSIENT_CODES or isinstance(error, PushUnanswered):
@@ -192,7 +205,10 @@ class SavedRuns:
         self._directory = repository.common_dir / "nyl" / "saved-runs" / environment
 
     def save(self, saved: SavedRun, committer: Committer, previous: SavedCopy | None = None) -> SavedCopy:
-        """Write the ref and the file, skipping the locations that are not writable. Replaces `previous`."""
+        """Write the ref and the files, skipping the locations that are not writable.
+
+        `previous` is the result of the run's last save, whose files are overwritten.
+        """
         content = saved.encode()
         run = saved.run.record.run
         paths = self._paths(run)
@@ -207,6 +223,7 @@ class SavedRuns:
 
     def load(self) -> list[SavedRun]:
         """Return the saved runs. Starts no Git process if there are none. Raises NYL-RECOVER-REFUSED."""
+        # The directory also marks the refs: `save` creates it, and `discard` keeps it until the last ref is deleted.
         if not self._directory.is_dir():
             return []
         found: dict[str, SavedRun] = {}
@@ -216,7 +233,8 @@ class SavedRuns:
         for path in sorted(self._directory.glob("*.json")):
             run = path.stem.removeprefix(f"{self._environment}-")
             try:
-                found[run] = SavedRun.read(path)  # a file needs less room than a commit, so it is never older
+                # Prefer the file to the ref. It needs less room than a commit, so a full disk never leaves it older.
+                found[run] = SavedRun.read(path)
             except NylError:
                 if run not in found:
                     raise
@@ -233,6 +251,7 @@ class SavedRuns:
                 self._directory.rmdir()
 
     def _paths(self, run: str) -> list[Path]:
+        """Return the run's file in the clone, followed in GitHub Actions by the file that the job uploads."""
         directories = (self._directory, _upload_directory(self._environ))
         return [directory / f"{self._environment}-{run}.json" for directory in directories if directory]
 
@@ -240,6 +259,7 @@ class SavedRuns:
         return f"{_REFS}/{self._environment}/{run}"
 
     def _write_ref(self, run: str, content: bytes, committer: Committer) -> bool:
+        """Write the ref, and return whether `load` will find it. That requires the directory too."""
         spec = replace(committer.spec(f"nyl: saved run {run}\n", {_FILE_ON_REF: content}), is_temporary=True)
         try:
             (commit,) = CommitWriter(self._repository).write([spec])
@@ -250,7 +270,11 @@ class SavedRuns:
 
 
 def check_refusals(access: StateAccess, refusals: int, result: PushResult) -> None:
-    """Like `StateAccess.check_refusals`, but raise `PushUnanswered` if the remote did not respond."""
+    """Raise NYL-PUSH-REFUSED if other writers cannot explain why a push keeps failing.
+
+    `refusals` counts the consecutive failures during which no ref moved, and `result` is the last one. If the remote
+    did not respond, the error is a `PushUnanswered`, which `Outage` retries.
+    """
     try:
         access.check_refusals(refusals, result)
     except NylError as error:
@@ -281,6 +305,7 @@ def files_to_upload(environ: Mapping[str, str]) -> list[Path]:
 
 
 def _json(value: Any) -> bytes:
+    """Return compact JSON. A mapping that is not a dict is converted to one."""
     return json.dumps(value, separators=(",", ":"), default=dict).encode()
 
 

@@ -1,6 +1,16 @@
-"""Track a lease holder's refs from its first push to its last, including recovery from a lost push response.
+"""Track the refs of the run that holds a lease, from its first checkpoint until it releases the lease.
 
-The last push releases the lease, and deletes the run's refs or leaves them for an importer.
+The run has three refs: the lease, its run ref, and a "signals ref", to which `nyl hold` pushes holds for it. A
+`Position` has their commits, with the lease and the run record in them. `Session` uses this module as follows when a
+run has finished `db` and wants to start `app`:
+
+1. It adds the result of `db` to `OwnRefs.pending`, and calls `push_batch` with the start record of `app`.
+2. If the response `proves` that the push succeeded, it calls `adopt` with the new position.
+3. Otherwise it fetches and calls `catch_up`, which finds out what happened: only the response was lost, a new hold has
+   arrived, or the run has lost its lease.
+
+When the run ends, `LeaseRelease` releases the lease, and deletes the other refs or leaves them for the next run to
+import.
 """
 
 from collections.abc import Mapping
@@ -32,16 +42,14 @@ _TRIES = 5
 
 
 class Released(Struct, frozen=True):
-    """The result of releasing a lease.
-
-    `late_holds` arrived after the run's last fetch. If `ended` is False, they prevented the release: the run must
-    record them in a transition and release again. `error` is the error that left refs behind; those refs block no
-    other run.
-    """
+    """The result of releasing a lease."""
 
     late_holds: Mapping[str, Hold] = {}
+    """The holds that arrived after the run's last fetch, by unit."""
     error: NylError | None = None
+    """Set by `Session.release` if it failed after the transition commit. The refs that remain block no other run."""
     ended: bool = True
+    """False if `late_holds` prevented the release. The run must record them in a transition, and release again."""
 
 
 class OwnRefs:
@@ -58,27 +66,30 @@ class OwnRefs:
         )
         self.position = replace(grant.position, run=run, signals_commit=signals)
         self.holds: dict[str, Hold] = dict(snapshot.holds)
-        """Every hold that was sent to this run so far."""
+        """Every hold that was sent to this run so far, by unit."""
         self.pending: dict[str, Checkpoint] = {}
-        """Results that have not been pushed."""
+        """The results that have not been pushed, by unit."""
         self.unstarted: frozenset[str] = frozenset()
         """Units that did not start, although a failed push may have recorded their start."""
         self._start_records: dict[str, DesiredUnit] = {}
+        """Every start record that the run has tried to push."""
         self._pushed_results: dict[str, Checkpoint] = {}
         self._access = access
         self._request = request
         self._unconfirmed: dict[str, Position] = {}
+        """Lease commit -> the position that a push leads to, for each push since the last known success."""
         self._has_pushed_progress = False
         self._layout = RunLayout()
+        """Chooses the paths of each unit's files on the run ref."""
 
     @property
     def recorded(self) -> bool:
-        """Whether the run has anything that a later run would have to import."""
+        """Whether a later run may have something to import: progress that was pushed, or a result that is pending."""
         return self._has_pushed_progress or bool(self.pending)
 
     @property
     def received(self) -> dict[str, str]:
-        """Run -> the last commit read from this run's signals ref."""
+        """This run's ID -> the last commit read from its signals ref. Empty if that ref does not exist."""
         commit = self.position.signals_commit
         return {self.position.run.run: commit} if commit is not None else {}
 
@@ -88,7 +99,10 @@ class OwnRefs:
         return Committer(self._request.identity, self._access.clock.now())
 
     def push_batch(self, batch: Batch) -> tuple[Position, PushResult]:
-        """Push the pending results and a batch's start records, and update the lease."""
+        """Push the pending results and the start records in `batch`, and update the lease.
+
+        Return the position that the push leads to, and its result. `position` stays unchanged until `adopt`.
+        """
         refs = self._access.refs
         before = self.position
         run, lease = _apply_batch(before, self.pending, batch)
@@ -117,7 +131,10 @@ class OwnRefs:
         self._unconfirmed[position.lease_commit] = position
 
     def adopt(self, position: Position, recorded: bool = True) -> None:
-        """Record that a push succeeded, including the pending results."""
+        """Move to the position of a push that succeeded, and treat the pending results as pushed.
+
+        Pass False for `recorded` if the push added nothing for a later run to import, as with a transition commit.
+        """
         self.position = position
         self._has_pushed_progress = self._has_pushed_progress or recorded
         self._pushed_results.update(self.pending)
@@ -129,11 +146,11 @@ class OwnRefs:
         """Check whether the response proves success: the lease moved to a commit that only this run knows."""
         return result.accepted and result.statuses.get(self._access.refs.lease) is RefStatus.MOVED
 
-    @renamed(sighting="tips")
+    @renamed(sighting="tips")  # 0.1.0 called the parameter `sighting`
     def catch_up(self, tips: RefTips) -> bool:
-        """Update the position from a fetch and return whether it changed.
+        """Update the position and the holds from the fetched `tips`, and return whether the position changed.
 
-        If the run no longer has the lease, saves the results and raises NYL-LEASE-LOST.
+        If the run no longer has the lease, save its results and raise NYL-LEASE-LOST.
         """
         before = self.position
         self._check_lease(tips)
@@ -145,7 +162,7 @@ class OwnRefs:
         return self.position != before
 
     def finish(self) -> Position:
-        """Write the run's last commit, marked finished and with all pending results, without pushing it."""
+        """Write the run ref's last commit, marked finished and with all pending results, without pushing it."""
         before = self.position
         run = self._run_record(RunState.FINISHED)
         spec = self.committer.run(run, self._layout.files(Batch(checkpoints=self.pending)), (before.run_tip,))
@@ -153,7 +170,7 @@ class OwnRefs:
         return replace(before, run=run, run_tip=run_tip)
 
     def contents(self, state: RunState) -> RunRef:
-        """Return the run ref's contents as they will be once the pending results are pushed."""
+        """Return the run ref's contents with the pending results, for a local copy. They have no commit yet."""
         record = self._run_record(state)
         checkpoints = self._pushed_results | self.pending
         started_units = checkpoints.keys() | record.executing.keys()
@@ -166,7 +183,7 @@ class OwnRefs:
 
     @renamed(sighting="tips")
     def lost(self, tips: RefTips) -> Exception:
-        """Save the results to the run ref and return the NYL-LEASE-LOST error."""
+        """Handle a lost lease: push the results to the run ref, and return the NYL-LEASE-LOST error to raise."""
         return lease_lost(self._access.refs, self._request.run, saved=self._save_results(tips))
 
     def _check_lease(self, tips: RefTips) -> None:
@@ -180,17 +197,18 @@ class OwnRefs:
         self._has_pushed_progress = True
 
     def _save_results(self, tips: RefTips) -> bool:
-        """Push the results, marked finished, and return whether they are saved. Imported results are not restored."""
+        """Push the results to the run ref without the lease, marked finished. Return whether the ref has them."""
         ref = self._access.refs.run(self._request.run)
         if not self.recorded:
             self._delete_empty_run_ref(ref, tips)
             return False
         if not self.pending:
+            # An import deletes the run ref. Without a new result, do not bring the imported ones back.
             if tips.at(ref) is None:
                 return False
             is_marked_finished = self.position.run.state is RunState.FINISHED
             if is_marked_finished and tips.at(ref) == self.position.run_tip:
-                return True
+                return True  # An earlier call has saved everything.
         for _ in range(_SAVES):
             self._keep_breaks(tips.at(ref))
             finished = self.finish()
@@ -203,7 +221,10 @@ class OwnRefs:
         return False
 
     def _keep_breaks(self, commit: str | None) -> None:
-        """Preserve the breaks that `release_broken` stored on this run's ref."""
+        """Copy `breaks` from the run record at `commit` into this run's record, so that the next push keeps them.
+
+        If `nyl lease break` cannot be recorded because there is no state, `release_broken` stores it in that field.
+        """
         if commit is None or commit == self.position.run_tip:
             return
         try:
@@ -226,34 +247,43 @@ class OwnRefs:
 
 
 class LeaseRelease:
-    """Ends one session."""
+    """Releases a run's lease. `Session` keeps the public attributes up to date, and chooses the method:
+
+    leave      a normal end, or a cancelled run with nothing to import
+    abandon    cancelled after the transition commit
+    finish     cancelled before the transition commit, with progress or holds to import
+    """
 
     def __init__(self, access: StateAccess, own: OwnRefs, grant: Grant) -> None:
         self._access = access
         self._own = own
         self._grant = grant
         self.landed = False
-        """Whether a transition was pushed. From then on the lease blocks no other run."""
+        """Whether the transition commit was pushed. From then on the lease blocks no other run."""
         self.consumed = Consumed()
-        """Refs to delete together with this run's."""
+        """The refs of imported runs, to delete together with this run's."""
         self.reported: Mapping[str, Hold] = {}
-        """The holds known when the transition was pushed."""
+        """The holds that the run knew when it pushed the transition commit."""
         self.done = False
+        """Whether the lease was released."""
 
     def leave(self, handover: Handover | None = None) -> Released:
-        """Release all refs, or none if new holds have arrived."""
+        """Release the lease, and delete the run and signals refs. If new holds have arrived, change nothing.
+
+        With `handover`, the same push can take the next environment's lease.
+        """
         known_holds = dict(self._own.holds)
         ended = self._end(self._own.position, keep_run_ref=False, keep_signals=False, handover=handover)
         return Released(late_holds=_new_holds(known_holds, self._own.holds), ended=ended)
 
     def abandon(self) -> Released:
-        """Release all refs after a transition. Holds that it did not record remain for the next importer."""
+        """Like `leave`, but keep the signals ref if the run has read holds that the transition commit lacks."""
         unrecorded_holds = _new_holds(self.reported, self._own.holds)
         self._end(self._own.position, keep_run_ref=False, keep_signals=bool(unrecorded_holds))
         return Released()
 
     def finish(self) -> Released:
-        """Release the lease, but keep the run's holds and its run ref, marked finished."""
+        """Release the lease, but keep the run ref, marked finished, and any holds for the next run to import."""
         finished = self._own.finish()
         self._end(finished, keep_run_ref=True, keep_signals=bool(self._own.holds))
         return Released()
@@ -267,13 +297,17 @@ class LeaseRelease:
         return is_released
 
     def _push_release(self, new_run_commit: str | None, keep_signals: bool, handover: Handover | None) -> bool:
-        """Push the final ref updates. Return False if late holds prevented it."""
+        """Push the release, and retry after a failure. Return False if new holds prevented it.
+
+        `new_run_commit` is the run ref's final commit, or None to delete that ref.
+        """
         own = self._own
         refusals = 0
         tips = self._grant.tips
         known_holds = dict(own.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_TRIES):
+            # Usually None, which deletes the lease. A commit restores an unrecorded `nyl lease break` instead.
             new_lease_commit = lease_after(self._access, own.committer, own.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
             updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals) + self.consumed.updates(tips)
@@ -285,12 +319,13 @@ class LeaseRelease:
                 return True
             have_refs_moved = own.catch_up(tips)
             if own.holds != known_holds and not keep_signals:
-                # Deleting the signals ref now would lose the new holds, so the run has to record them first.
+                # Deleting the signals ref now would lose the new holds. The run has to record them first, unless it
+                # leaves its run ref for an import, which can then record the holds too.
                 if new_run_commit is None:
                     return False
                 keep_signals = True
             refusals = 0 if have_refs_moved else refusals + 1
-            check_refusals(self._access, refusals, result)
+            check_refusals(self._access, refusals, result)  # Raises if no other writer explains the failures.
         raise contended(self._access.refs, _TRIES)
 
     def _is_released(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
@@ -316,12 +351,18 @@ class LeaseRelease:
 
 
 def _apply_batch(before: Position, checkpoints: Mapping[str, Checkpoint], batch: Batch) -> tuple[RunRecord, Lease]:
+    """Return the run record and the lease with their new deadline, executing units and approvals.
+
+    A unit stops executing when it has a checkpoint, or is "withdrawn": it has a start record, but will not start.
+    """
     deadline = extend_deadline(before.lease.deadline, batch.deadline)
+    # A deadline normally only moves forward. With `shortens`, it covers all running units, and can replace a later one.
     if batch.shortens and batch.deadline is not None:
         deadline = batch.deadline
     ended_units = (set(checkpoints) | batch.withdrawn) - set(batch.starting)
     executing = {unit: key for unit, key in before.run.executing.items() if unit not in ended_units}
     executing.update({unit: document.execution_key for unit, document in batch.starting.items()})
+    # A unit that starts again keeps only the approval that this batch has for it.
     withdrawn_or_starting = batch.withdrawn.union(batch.starting)
     approvals = {unit: approval for unit, approval in before.run.approvals.items() if unit not in withdrawn_or_starting}
     approvals.update(batch.approvals)
