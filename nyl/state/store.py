@@ -68,8 +68,8 @@ class StateStore:
     Reads never return partial state. They raise NYL-STATE-MISSING, NYL-STATE-DIVERGED, NYL-STATE-CORRUPT,
     NYL-STATE-VERSION or NYL-REMOTE-UNAVAILABLE instead.
 
-    `take` and the two `initialize` methods first call `check_movable`. It raises NYL-PUSH-REFUSED if the state is
-    stored in this repository, and one of its branches is checked out.
+    `take` and the two `initialize` methods first call `check_movable`. It raises NYL-PUSH-REFUSED if the store writes
+    to local branches instead of a remote, and one of them is checked out.
     """
 
     def __init__(self, parts: StateParts, environment: str, location: StateLocation) -> None:

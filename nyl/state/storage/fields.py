@@ -134,7 +134,7 @@ def _converters(hint: Any) -> tuple[_Converter | None, _Converter | None]:
     origin = get_origin(hint)
     arguments = get_args(hint)
     if origin in _UNIONS:
-        # Every union in a document is `X | None`, and None is never passed to a converter.
+        # Every union in a document is a field of type `X | None`, and its None is never passed to a converter.
         return _converters(arguments[0])
     if origin is tuple:
         read_item, write_item = _converters(arguments[0])
@@ -304,7 +304,7 @@ def _write_checkpoint(checkpoint: Checkpoint, plain: Plain) -> Plain:
 
 
 _RULES: dict[type, _Rules] = {
-    # An absent `partial` means that 0.7.0 wrote the override, so false must be stored.
+    # An absent `partial` means unknown, so false must be stored.
     model.SourceOverride: _Rules(always=("partial",)),
     # A unit without an incarnation has no `uid`.
     model.UnitIdentity: _Rules(defaults={"uid": None}, always=("uid",)),

@@ -1,8 +1,8 @@
 """Read and validate state documents, and cache them so that unchanged YAML is not parsed again.
 
 Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
-state that it read, and parses only the files of `db`, in one batch. If this clone made the change, `learn` has already
-cached the new documents, and they are not parsed either. There are two caches:
+state that it read, and parses only the files of `db`. Changed files of one kind are read in one batch. If this clone
+made the change, `learn` has already cached the new documents, and they are not parsed either. There are two caches:
 
 * The environment's last state, as a whole. It is kept in memory, and on disk by `StateCache`.
 * Parsed YAML by blob ID, on disk. `one` and `units` use it for separate files, such as those of a lease or a run ref.
