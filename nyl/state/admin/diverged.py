@@ -84,7 +84,7 @@ def read_diverged(access: StateAccess) -> DivergedWork:
 
     commits_by_ref = {ref: _local_commits(access, work, tips, ref) for ref in refs.state}
     messages = [commit.record for commits in commits_by_ref.values() for commit in commits]
-    # Commits that nyl did not write, or that create, move or delete a state, are not part of any run.
+    # Commits that nyl did not write, or that create a state, are not part of any run.
     if not all(commit_message.READ_OBSERVED in message.trailers and message.run for message in messages):
         raise _not_importable(access, work, tips)
 

@@ -6,7 +6,7 @@ stops commands that use the remote, until `publish` pushes that work or `drop` d
 `local_work` finds the work by comparing the local refs with the remote's tips. The callers obtain those differently:
 
 * `check_published` and `publish` first use the "remembered" tips, from nyl's last fetch or push of this environment.
-  If that finds work, they fetch and compare again. `seen.check` rejects a fetched history that has lost commits.
+  If that finds work, they fetch the current tips. `seen.check` rejects a fetched history that has lost commits.
 * `drop` never fetches. It uses the newest tips that the clone knows, even those from `git fetch`.
 
 A lease is "broken" after `nyl lease break`, until the run that imports the dead run records that break in the state.

@@ -39,7 +39,7 @@ class MoveCommit(Struct, frozen=True):
 def copy_state(
     source: StateAccess, target: StateAccess, snapshot: StateSnapshot, arrival: MoveCommit
 ) -> dict[str, str]:
-    """Copy a state with its history to `target`, and return the target's state tips.
+    """Copy a state with its history and evidence refs to `target`, and return the target's state tips.
 
     `snapshot` must have been read under the source's lease, and `arrival` describes the new commits. An earlier
     attempt's result is reused, and a mirror of the source is replaced.
