@@ -148,8 +148,7 @@ class Session:
                 self._save_first_copy()
             tips = self._access.look()
             own_refs_moved = own_refs.catch_up(tips)  # also reads new holds; may raise NYL-LEASE-LOST
-            # The push succeeded, although its response did not show that. `catch_up` has already updated the position,
-            # so `adopt` only marks the pending results as pushed.
+            # The push succeeded, although its response did not show that. `catch_up` has already updated the position.
             if tips.lease == position.lease_commit:
                 own_refs.adopt(own_refs.position)
                 return
@@ -271,7 +270,7 @@ class Session:
         """Release the lease. If the run has progress or holds to import, keep its run ref and mark it finished."""
         needs_import = self._own_refs.recorded or bool(self._own_refs.holds)
         if not needs_import:
-            released = self._lease_release.leave()  # deletes all refs, or none if a hold has just arrived
+            released = self._lease_release.leave()  # changes nothing if a hold has just arrived
             if released.ended:
                 return Released()
         return self._lease_release.finish()

@@ -6,7 +6,7 @@ Suppose that a reconcile of `dev` is running, or its runner has died. These inde
   releases the lease, and records the holds.
 * `break_lease` (`nyl lease break`) marks the lease as broken, with a `Break` that says who did it and why. The next run
   imports the broken run, and records the break in its transition commit. Until then, the lease carries the break.
-* `release_broken` (`nyl recover`) deletes a broken lease if no such import is possible, because the state is missing.
+* `release_broken` (`nyl recover`) deletes a broken lease if a missing, moved or diverged state prevents that import.
 * `announce` (`nyl attest`) records a failed test without waiting for the lease.
 
 Every push names the expected commit of each ref. Apart from `release_broken`, these functions fetch (`access.look`)
@@ -91,7 +91,7 @@ def break_lease(
 
 
 def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | None) -> tuple[str, ...]:
-    """Delete a broken lease without importing its run, so that a missing or moved state can be repaired.
+    """Delete a broken lease without importing its run, so that a missing, moved or diverged state can be repaired.
 
     The dead runs keep their refs, and are imported once there is a state again. The breaks move from the lease to a run
     record, so that this import still records them.

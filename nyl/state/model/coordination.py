@@ -7,7 +7,7 @@ They are on temporary "coordination refs", next to the state's branches. For the
     refs/nyl/dev/signals/RUN     the "signals ref", with a `Signal` for each hold that `nyl hold` sends to the run
     refs/nyl/dev/evidence/RUN    the "evidence ref": an imported run's checkpoints, kept for `nyl recover --accept`
 
-In every document, `extra` preserves the fields that this nyl release does not know.
+A document's `extra` preserves the fields that this nyl release does not know.
 """
 
 from collections.abc import Mapping
@@ -95,11 +95,11 @@ class RunRecord(Document, frozen=True):
     read_observed: str | None = None
     """The observed commit that the run read. Later changes are newer than the run's results."""
     after: tuple[str, ...] = ()
-    """The IDs of the dead runs that this run found when it took the lease. Its results are newer than theirs."""
+    """The IDs of the dead runs that this run took over from. Its results are newer than theirs."""
     approvals: Data = {}
     """Unit -> its approval record."""
     breaks: tuple[Break, ...] = ()
-    """Breaks that `nyl recover` moved here from a broken lease, because the state was missing or had moved.
+    """Breaks that `nyl recover` moved here from a broken lease, because the state was missing, moved or diverged.
 
     The run that imports this one records them.
     """

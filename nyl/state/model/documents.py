@@ -1,11 +1,13 @@
 """The documents on an environment's two state branches. `nyl.state.storage.fields` defines their stored form.
 
-After a reconcile of the unit `db`, the branches have these files. The other types are blocks within such files.
+After a reconcile of the unit `db`, the branches have these files:
 
     state.yaml                 StateRecord          the state's identity
     desired/environment.yaml   EnvironmentRecord    the source commit and the units' names
     desired/units/db.yaml      DesiredUnit          the spec and execution key
     observed/units/db.yaml     ObservedUnit         the receipt, and any condition
+
+An `Observation` has a file of its own too. The other types are blocks within these files.
 
 Keep the order of the fields. Most types are stored in that order, and code passes fields by position. New fields go
 last, even after `extra`. A `uid` identifies a unit's incarnation, and a `run` is a run's ID.
@@ -206,7 +208,7 @@ class Attempts(Document, frozen=True):
     """A summary of a unit's "attempts": its executions since the last receipt, none of which has succeeded.
 
     Suppose that a Command created bucket A, and an execution that creates bucket B instead fails halfway. Both buckets
-    may exist, so this block remembers both specs. `receipt_run` and `receipt_key` identify the receipt that the
+    may exist, so this block keeps the spec with A. `receipt_run` and `receipt_key` identify the receipt that the
     attempts follow. Once the unit has a newer receipt, the block is outdated.
     """
 
@@ -221,10 +223,10 @@ class Attempts(Document, frozen=True):
     other_teardown: bool = False
     """Whether an attempt changed `teardown`, `values` or `env`, so that a teardown may leave resources behind."""
     succeeded: "DesiredUnit | None" = None
-    """The desired document of the last successful execution, if an attempt has replaced it."""
+    """The desired document last recorded while the unit was current, if an attempt has replaced it."""
     extra: Data = {}
     versions: "tuple[DesiredUnit, ...]" = ()
-    """For a preview's Command, the attempts' documents, oldest first. Each may need its own teardown."""
+    """For a preview's Command, the documents of the started attempts, oldest first. Each may need its own teardown."""
 
 
 class DesiredUnit(Document, frozen=True):
@@ -318,7 +320,7 @@ class Receipt(Document, frozen=True):
     reported_rotations: Mapping[str, str] = {}
     """Like `secret_versions`, for the rotated secrets that other units had yet to receive when the run started.
 
-    Later runs do not warn about one-off scripts for these rotations.
+    For these rotations, later runs warn about a one-off script only if its old secret affects other units.
     """
 
     # A unit that reads another unit's Terraform state must run again if an output changes or a resource is replaced
@@ -496,7 +498,7 @@ class SourceOverride(Document, frozen=True):
     pause: Pause | None = None
     extra: Data = {}
     partial: bool | None = None
-    """Whether the run left out changes of that commit, as --unit can. None during a pause, or from nyl 0.7.0."""
+    """Whether the run left out changes of that commit, as --unit can. None during a pause, or if 0.7.0 wrote it."""
 
 
 class EnvironmentRecord(Document, frozen=True):

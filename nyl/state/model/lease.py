@@ -1,8 +1,8 @@
 """Decide who holds an environment, from its lease, its run refs and the time. `assess_lease` is the entry point.
 
 Suppose that run A starts `db`, and its runner dies. The lease is `HELD` until its deadline, and then `EXPIRED`. Only a
-command that imports dead runs can then take it. Had A started nothing, the lease would be `FREE`. Two other cases have
-their own terms:
+command that imports dead runs can then take it. Had A started nothing, the lease would be `FREE` after its deadline.
+Two other cases have their own terms:
 
 * The run pushes its transition commit. The lease is then "landed", and lists the dead runs that the transition imported
   as `consumed`. All these runs are "recorded": their refs only await deletion.

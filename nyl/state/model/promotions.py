@@ -75,7 +75,7 @@ class PromotionEvidence(Document, frozen=True):
     """The attestations that the version had when it was promoted."""
 
     level: str
-    """The path's requirement: `published` needs only receipts, and `attested` a pass for every declared attestation."""
+    """The level checked: `published` needs only receipts, and `attested` a pass for every declared attestation."""
     attestations: tuple[AttestationEvidence, ...]
     override: EvidenceOverride | None = None
     extra: Data = {}
@@ -185,7 +185,7 @@ class PromotionRecord(Document, frozen=True):
     secret_ranges: SecretRanges = {}
     """The positions of GitHub secrets in `plain_values`."""
     failure_summaries: tuple[FailureSummary, ...] = ()
-    """One summary for the source and each earlier stage. Later commands read only the state commits since then."""
+    """For the source and the earlier stages that declare attestations. Later commands read only newer state commits."""
     rollback_summary: RollbackSummary | None = None
     """With this summary, later commands need not read the path's earlier records."""
 

@@ -4,7 +4,7 @@ A reconcile reads a `StateSnapshot`, pushes a `Batch` to its run ref as units st
 `Transition`. The store returns the transition's commits as `Landed`.
 
 Snapshots are immutable. When `db` is renamed to `database`, or moves to another environment, `Renaming` therefore
-builds a copy with the new address in every document. `with_stored_names` does so for runs that recorded another name.
+builds a copy with the new address in the unit documents. `with_stored_names` does so for runs that used another name.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -273,7 +273,7 @@ class Renaming(Struct, frozen=True):
     def rekey(self, entries: Mapping[str, _T]) -> dict[str, _T]:
         """Return entries by new unit name.
 
-        If `db` becomes `database`, its entry replaces any existing one of `database`, unless that unit is renamed too.
+        If `db` becomes `database`, any existing entry of `database` is dropped, unless that unit is renamed too.
         """
         replaced = set(self.names.values()) - self.names.keys()
         return {self.name(unit): entry for unit, entry in entries.items() if unit not in replaced}
