@@ -95,7 +95,7 @@ class PlannedSection(Struct, frozen=True):
     """Two fields of an environment in a plan file."""
 
     replaces: str | None = None
-    """The commit that was deployed when a plan with --source was made."""
+    """The commit that was deployed when the plan was made. Set only if that deployment or the plan used --source."""
     pause: PlannedPause | None = None
 
 

@@ -8,8 +8,6 @@ reconcile fails. `skip_if_superseded` replaces the error with a notice, and the 
 1. Amends it with `with_stages`, `skip_if_superseded` and `with_error`. The first two also print annotations.
 2. Calls `deciding_exit`, whose result `step_exit` turns into the step's exit code.
 3. Writes the outputs, including `step_result` of the report's own `exit`.
-
-Every step loads this module, so the code for stages is imported only where it is needed.
 """
 
 from collections.abc import Mapping, Sequence

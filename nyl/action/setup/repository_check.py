@@ -59,7 +59,7 @@ def check_repository(workspace: Workspace, repository: str | None, server_url: s
 
 
 def check_text(report: Report) -> str:
-    """Return the summary that follows the diagnostics, or '' if an error ended the check."""
+    """Summarize the check, or return '' if an error ended it. The problems themselves are printed as diagnostics."""
     if "repository" not in report.details:
         return ""
     codes = [diagnostic.code for diagnostic in report.diagnostics]

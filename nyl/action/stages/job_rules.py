@@ -5,7 +5,9 @@ job, a wait for its reviewers, and an apply job. To save jobs, `cli/action/early
 
 1. `reason_to_plan_later` rules out an early plan that could become outdated, such as `prod`'s if it reads from `dev`.
 2. `jobs_after` decides whether an early plan replaces the plan job, or both jobs.
-3. `remaining_stages` drops the environments that have no *work*: no unit to run or tear down.
+3. `remaining_stages` drops the environments whose early plan is up to date.
+
+An environment has *work* if it has a unit to run or tear down.
 """
 
 from collections.abc import Callable, Mapping, Sequence, Set
