@@ -27,7 +27,7 @@ from tests.support.servers.github_server import TOKEN
 from tests.support.worlds.remote_states import declare_root
 from tests.support.worlds.world import World
 
-_GOAL = 3
+_GOAL = 2.7
 _ACTION_NAME = "OWNER/nyl"
 _STAGES = ("staging", "prod")
 _OFFLINE = {"PIP_CONFIG_FILE": os.devnull, "PIP_NO_INDEX": "1", "UV_OFFLINE": "1"}
