@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from nyl.engine.rules.volumes import VolumeGuard
 from nyl.project.units import TERRAFORM_KINDS
 from nyl.units.outcomes import ResourceChange
 from nyl.units.terraform.replacements import DEFAULT_ROUTINE_TYPES, SCRIPT_TYPES, replaces, resource_type
@@ -14,7 +15,7 @@ def data_losses(kind: str, changes: Iterable[ResourceChange]) -> tuple[ResourceC
     """Return the changes of a unit that `nyl rollback` would stop at: Terraform's losses, or a tree's volumes."""
     if kind in TERRAFORM_KINDS:
         return lost_resources(changes)
-    return tuple(change for change in changes if change.volume)
+    return tuple(VolumeGuard.ALL.stopped(changes))
 
 
 def lost_resources(changes: Iterable[ResourceChange]) -> tuple[ResourceChange, ...]:
