@@ -31,12 +31,12 @@ def failed_checks(plan: Mapping[str, Any], readable: Callable[[bytes], str]) -> 
     def shown(text: str) -> str:
         return readable(text.encode(errors="backslashreplace")).strip()
 
-    return {
-        shown(instance["address"]["to_display"]): tuple(
-            shown(problem["message"]) for problem in instance.get("problems") or ()
-        )
-        for check in plan.get("checks") or ()
-        if check["address"]["kind"] == "check"
-        for instance in check.get("instances") or ()
-        if instance["status"] in ("fail", "error")
-    }
+    failed = {}
+    for check in plan.get("checks") or ():
+        if check["address"]["kind"] != "check":
+            continue
+        for instance in check.get("instances") or ():
+            if instance["status"] in ("fail", "error"):
+                address = shown(instance["address"]["to_display"])
+                failed[address] = tuple(shown(problem["message"]) for problem in instance.get("problems") or ())
+    return failed

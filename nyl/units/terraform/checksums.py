@@ -66,11 +66,13 @@ def complete_lock_file(file: Path, plugins: Path, archives: Path, *, readonly: b
     """
     mismatched = set()
     for entry in read_lock_file(file):
-        cached = {_recent_checksum(path, _signature(path)) for path in (plugins / entry.name).glob("*/")}
-        if not entry.checksums or not cached or None in cached or cached & entry.checksums:
+        packages = (plugins / entry.name).glob("*/")
+        cached = {_cached_package_checksum(package, _change_times(package)) for package in packages}
+        can_compare = entry.checksums and cached and None not in cached
+        if not can_compare or cached & entry.checksums:
             continue
-        found = set() if readonly else verified_checksums(entry, archives) & cached
-        if not found or not _add_checksums(file, entry, found):
+        addable = set() if readonly else verified_checksums(entry, archives) & cached
+        if not addable or not _add_checksums(file, entry, addable):
             mismatched.add(entry.name)
     return mismatched
 
@@ -112,12 +114,25 @@ def keeping_archives(file: Path, archives: Path, temporary: Path) -> Iterator[No
             done.set()
             watcher.join()
         after = read_lock_file(file)
-        wanted = {name for entry in after for name in entry.archive_names}
-        for link in Path(links).iterdir():
-            with suppress(OSError):
-                if (name := f"{_digest(link.open('rb'))}.zip") in wanted:
-                    archives.mkdir(mode=0o700, exist_ok=True)
-                    Path(shutil.move(link, archives / "draft")).replace(archives / name)
+        _save_archives(Path(links), after, archives)
+    _remember_added_checksums(before, after, archives)
+
+
+def _save_archives(links: Path, entries: list[LockedProvider], archives: Path) -> None:
+    wanted = {name for entry in entries for name in entry.archive_names}
+    for link in links.iterdir():
+        with suppress(OSError):
+            name = f"{_digest(link.open('rb'))}.zip"
+            if name in wanted:
+                archives.mkdir(mode=0o700, exist_ok=True)
+                Path(shutil.move(link, archives / "draft")).replace(archives / name)
+
+
+def _remember_added_checksums(before: list[LockedProvider], after: list[LockedProvider], archives: Path) -> None:
+    """Trust the `h1:` checksums that `init` added to the lock file, because it verifies the archive first.
+
+    This also covers a provider whose archive came from a local mirror.
+    """
     # The tool adds a checksum only after it has verified the archive. That also covers archives on a local mirror.
     completed = {entry.name: entry.checksums for entry in after}
     for entry in before:
@@ -144,7 +159,7 @@ def _entries(content: bytes) -> tuple[LockedProvider, ...]:
         hashes = settings.get("hashes", [])
         if len(block.labels) == 1 and isinstance(version, str) and isinstance(hashes, list):
             entry = LockedProvider(block.labels[0], version, frozenset(filter(lambda h: isinstance(h, str), hashes)))
-            if re.fullmatch(r"(?:\w[\w.:+-]*/){4}", f"{entry.name}/"):  # it becomes a path
+            if re.fullmatch(r"(?:\w[\w.:+-]*/){4}", f"{entry.name}/"):  # HOST/NAMESPACE/TYPE/VERSION, used as a path
                 entries.append(entry)
     return tuple(entries)
 
@@ -193,10 +208,11 @@ def _digest(file: IO[bytes]) -> str:
         return hashlib.file_digest(cast(BufferedIOBase, file), "sha256").hexdigest()
 
 
-def _signature(package: Path) -> frozenset[tuple[Path, int]]:
+def _change_times(package: Path) -> frozenset[tuple[Path, int]]:
     return frozenset((path, path.lstat().st_ctime_ns) for path in package.rglob("*"))
 
 
 @lru_cache(maxsize=256)
-def _recent_checksum(package: Path, _signature: object) -> str | None:
+def _cached_package_checksum(package: Path, _times: object) -> str | None:
+    """`_times` is part of the cache key, so that a package is hashed again if one of its files changes."""
     return package_checksum(package)

@@ -31,18 +31,25 @@ class ValueHasher(Struct, frozen=True):
     def invocations(self, invocations: list[dict[str, Any]]) -> dict[str, dict[str, str]]:
         """Hash the configuration of each action that the plan invokes."""
         values: dict[str, dict[str, str]] = {}
-        for invocation in invocations:  # one action can have several triggers
-            leaves = _leaves({"config": invocation["after"], "runs": True}, join("", self._hash(invocation["trigger"])))
-            values.setdefault(invocation["address"], {}).update((name, self._hash(value)) for name, value in leaves)
+        for invocation in invocations:
+            prefix = join("", self._hash(invocation["trigger"]))
+            leaves = _leaves({"config": invocation["after"], "runs": True}, prefix)
+            hashes = values.setdefault(invocation["address"], {})
+            hashes.update((pointer, self._hash(value)) for pointer, value in leaves)
         return values
 
     def _changed(self, change: Mapping[str, Any]) -> dict[str, str]:
         """Hash the attributes that an update changes, or all attributes of a new object."""
         after = dict(_leaves(redact(change.get("after"), change.get("after_unknown"), change.get("after_sensitive"))))
+        if "create" in change["actions"]:
+            return {pointer: self._hash(value) for pointer, value in after.items()}
         if change["actions"] != ["update"]:
-            return {name: self._hash(value) for name, value in after.items()} if "create" in change["actions"] else {}
-        removed = [name for name, _ in _leaves(change.get("before")) if after.keys().isdisjoint(with_parents(name))]
-        changed = {name: self._hash(value) for name, value in after.items() if _differs(change, name, value)}
+            return {}
+        before = _leaves(change.get("before"))
+        removed = [pointer for pointer, _ in before if after.keys().isdisjoint(with_parents(pointer))]
+        changed = {
+            pointer: self._hash(value) for pointer, value in after.items() if _may_change(change, pointer, value)
+        }
         return dict.fromkeys(removed, NO_VALUE) | changed
 
     def _hash(self, value: Any) -> str:
@@ -52,7 +59,8 @@ class ValueHasher(Struct, frozen=True):
         if self.mask(text) != text:
             # The value's hash would reveal a short secret, and that of its masked text would match any other secret.
             return MASK
-        return digest([text, self.key] if has_marker(value, SENSITIVE) else text)[-_VALUE_DIGEST_LENGTH:]
+        hashed = [text, self.key] if has_marker(value, SENSITIVE) else text
+        return digest(hashed)[-_VALUE_DIGEST_LENGTH:]
 
 
 def object_address(resource: Mapping[str, Any]) -> str:
@@ -68,12 +76,17 @@ def redact(value: Any, unknown: Any, sensitive: Any) -> Any:
     if unknown is True:
         return UNKNOWN
     if isinstance(value, dict) or isinstance(unknown, dict) or isinstance(sensitive, dict):
-        parts = [part if isinstance(part, dict) else {} for part in (value, unknown, sensitive)]
-        names = [*parts[0], *(name for name in parts[1] if name not in parts[0])]
-        return {name: redact(*(part.get(name) for part in parts)) for name in names} if names or value == {} else value
+        values, unknowns, sensitives = (tree if isinstance(tree, dict) else {} for tree in (value, unknown, sensitive))
+        names = values | unknowns  # an unknown attribute is missing from `value`
+        if not names and value != {}:
+            return value
+        return {name: redact(values.get(name), unknowns.get(name), sensitives.get(name)) for name in names}
     if isinstance(value, list) or isinstance(unknown, list):
-        rows = [row if isinstance(row, list) else [] for row in (value, unknown, sensitive)]
-        return [redact(*(_at(row, index) for row in rows)) for index in range(max(map(len, rows[:2])))]
+        items, unknown_items, sensitive_items = (
+            tree if isinstance(tree, list) else [] for tree in (value, unknown, sensitive)
+        )
+        length = max(len(items), len(unknown_items))
+        return [redact(_at(items, i), _at(unknown_items, i), _at(sensitive_items, i)) for i in range(length)]
     return value
 
 
@@ -100,8 +113,8 @@ def edits(before: Any, after: Any, pointer: str = "") -> Iterator[list[Any]]:
         yield [pointer, before, after]
 
 
-def _at(row: list[Any], index: int) -> Any:
-    return row[index] if index < len(row) else None
+def _at(items: list[Any], index: int) -> Any:
+    return items[index] if index < len(items) else None
 
 
 def _leaves(value: Any, pointer: str = "") -> Iterator[tuple[str, Any]]:
@@ -115,7 +128,7 @@ def _leaves(value: Any, pointer: str = "") -> Iterator[tuple[str, Any]]:
         yield pointer, value
 
 
-def _differs(change: Mapping[str, Any], pointer: str, redacted: Any) -> bool:
+def _may_change(change: Mapping[str, Any], pointer: str, redacted: Any) -> bool:
     try:
         return has_marker(redacted, UNKNOWN) or get(change["before"], pointer) != get(change["after"], pointer)
     except KeyError:
