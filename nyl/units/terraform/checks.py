@@ -8,7 +8,7 @@ from typing import Any
 from nyl.units.terraform.workdir import Workdir, module_files
 
 _CHECK_BLOCK = re.compile(rb'\bcheck\s*("|[\w-]+\s*\{)')
-"""Matches the native and the JSON syntax. A match in a comment or string only costs a command."""
+"""Matches the native and the JSON syntax. A match in a comment or string only costs a needless `show -json`."""
 
 
 def may_have_checks(workdir: Workdir) -> bool:

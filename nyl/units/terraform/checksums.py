@@ -1,10 +1,14 @@
-"""Let a lock file from another platform accept a cached provider.
+"""Let Terraform use a cached provider although `.terraform.lock.hcl` was written on another platform.
 
-A lock file has the `zh:` checksum of every platform's archive, but often only one platform's `h1:` checksum, which
-covers the unpacked files. The tool checks its cache only against `h1:`, so it would download the archive for every
-unit. nyl keeps the archive instead, and adds its `h1:` to the checkout's lock file if that has its `zh:`.
+A lock file has two kinds of checksum. `zh:` covers a provider's zip archive, and is listed for every platform. `h1:`
+covers the unpacked files (the "package"), and is often listed only for the author's platform. Terraform checks its
+cache only against `h1:`, so with a lock file from macOS, a Linux runner would download the provider for every unit.
 
-Nothing on disk is trusted: each process computes both checksums again, and the tool still verifies the package.
+1. During `init`, `keeping_archives` saves the downloaded archives.
+2. Before a later `init`, `complete_lock_file` verifies a saved archive against the lock file's `zh:`. It then computes
+   the archive's `h1:`, and adds that to the lock file in the unit's checkout.
+
+Nothing on disk is trusted: each process computes both checksums again, and Terraform still verifies the package.
 """
 
 import base64
@@ -29,11 +33,11 @@ from nyl.units.terraform.analysis.configuration import constant, parse_file
 
 _ARCHIVE_CHECKSUM = re.compile(r"zh:[0-9a-f]{64}")
 _POLL_SECONDS = 0.025
-"""An archive exists while the tool downloads, hashes and unpacks it, which takes several times as long."""
+"""Downloading, hashing and unpacking an archive takes several such intervals, so polling rarely misses one."""
 _verified: dict[tuple[Path, "LockedProvider"], frozenset[str]] = {}
-"""The `h1:` checksums that this process has derived for a lock file's entry, by archive directory."""
+"""(archive directory, lock file entry) -> the `h1:` checksums that this process has verified for the entry."""
 _unpacked: dict[str, str | None] = {}
-"""The `h1:` checksum of each archive that this process has read, by SHA-256."""
+"""An archive's SHA-256 -> its `h1:` checksum, so that this process unpacks each archive only once."""
 
 
 class LockedProvider(Struct, frozen=True):
@@ -45,12 +49,12 @@ class LockedProvider(Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """Its directory in a plugin cache, which has a package for each platform."""
+        """The provider's directory in a plugin cache, which has a package for each platform."""
         return f"{self.address}/{self.version}"
 
     @property
     def archive_names(self) -> set[str]:
-        """The file names under which its archives are kept."""
+        """The file names of the provider's saved archives: `zh:SHA256` is saved as `SHA256.zip`."""
         return {f"{each[3:]}.zip" for each in self.checksums if _ARCHIVE_CHECKSUM.fullmatch(each)}
 
 
@@ -60,9 +64,10 @@ def read_lock_file(file: Path) -> list[LockedProvider]:
 
 
 def complete_lock_file(file: Path, plugins: Path, archives: Path, *, readonly: bool) -> set[str]:
-    """Add the verified checksums that cached packages need. Raises OSError.
+    """Add the `h1:` checksums that the lock `file` needs to accept the packages in the cache `plugins`.
 
-    Return the names of the providers whose cached packages still do not match, and have to be downloaded.
+    Return the names of the providers whose cached packages still do not match, and have to be downloaded. With
+    `readonly`, the file is not changed. Raises OSError.
     """
     mismatched = set()
     for entry in read_lock_file(file):
@@ -100,8 +105,8 @@ def package_checksum(package: Path) -> str | None:
 def keeping_archives(file: Path, archives: Path, temporary: Path) -> Iterator[None]:
     """Keep the locked archives that an `init` downloads to `temporary`, its TMPDIR. Call it with the cache locked.
 
-    The tool deletes an archive once it is unpacked and has no option to keep it, so a thread links it meanwhile. If it
-    misses one, the next run downloads the provider again.
+    Terraform deletes an archive once it is unpacked and has no option to keep it, so a thread polls `temporary` and
+    hard-links each download. If the thread misses an archive, the next run downloads the provider again.
     """
     before = read_lock_file(file)
     done = threading.Event()
@@ -133,7 +138,6 @@ def _remember_added_checksums(before: list[LockedProvider], after: list[LockedPr
 
     This also covers a provider whose archive came from a local mirror.
     """
-    # The tool adds a checksum only after it has verified the archive. That also covers archives on a local mirror.
     completed = {entry.name: entry.checksums for entry in after}
     for entry in before:
         added = frozenset(each for each in completed.get(entry.name, ()) if each.startswith("h1:")) - entry.checksums
@@ -168,6 +172,7 @@ def _add_checksums(file: Path, entry: LockedProvider, checksums: Set[str | None]
     """Insert checksums into an entry. Return False if the file's layout is too unusual for that."""
     content = file.read_bytes()
     added = sorted(filter(None, checksums))
+    # Matches from `provider "ADDRESS" {` to the next `hashes = [`.
     pattern = rb'(?ms)^\s*provider\s+"%b"\s*\{.*?^\s*hashes\s*=\s*\[' % re.escape(entry.address.encode())
     inserted = "".join(f'\n    "{each}",' for each in added).encode()
     changed = re.sub(pattern, lambda match: match[0] + inserted, content, count=1)
@@ -180,7 +185,7 @@ def _add_checksums(file: Path, entry: LockedProvider, checksums: Set[str | None]
 
 
 def _archive_checksum(archive: Path) -> str | None:
-    """Compute the `h1:` checksum of an archive's files, or return None unless it is named after its SHA-256."""
+    """Return the `h1:` checksum of an archive's files, or None if it is unreadable or not named SHA256.zip."""
     if not archive.is_file():
         return None
     with suppress(OSError, BadZipFile, zlib.error, NotImplementedError), archive.open("rb") as file:

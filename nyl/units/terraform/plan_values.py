@@ -1,4 +1,15 @@
-"""Redact, compare and hash the attribute values in a JSON plan."""
+"""Redact, compare and hash the attribute values in a JSON plan.
+
+`terraform show -json` describes a resource's new value with three trees of the same shape. `redact` merges them:
+
+    after            {"size": 2, "password": "hunter2"}
+    after_unknown    {"id": true}
+    after_sensitive  {"password": true}
+    redacted         {"size": 2, "password": SENSITIVE, "id": UNKNOWN}
+
+`edits` compares two redacted values for the change digest. `ValueHasher` hashes each attribute separately, so that
+`reconcile --plan` can apply the remainder of a reviewed plan. An attribute is identified by a JSON Pointer: `/size`.
+"""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -14,24 +25,29 @@ from nyl.units.outcomes import NO_VALUE, UNKNOWN_VALUE
 SENSITIVE = {"nyl": "sensitive"}
 UNKNOWN = {"nyl": "known after apply"}
 _ABSENT = "\0absent"
+"""Represents a missing attribute, which differs from a null one."""
 _VALUE_DIGEST_LENGTH = 16
 
 
 class ValueHasher(Struct, frozen=True):
-    """Builds `Planned.values`."""
+    """Hashes planned values, as in `{"aws_instance.web": {"/size": HASH, "/id": "unknown"}}`."""
 
     key: str
+    """The unit's execution key. It is hashed in place of a sensitive value, which redaction has removed."""
     mask: Callable[[str], str]
+    """Masks the unit's secrets in a string."""
 
     def resources(self, entries: list[Any]) -> dict[str, dict[str, str]]:
-        """Hash the new values of the plan's changed resources."""
+        """Hash the new values in entries of the plan's `resource_changes`."""
         values = {object_address(entry): self._changed(entry["change"]) for entry in entries}
         return {address: changed for address, changed in values.items() if changed}
 
     def invocations(self, invocations: list[dict[str, Any]]) -> dict[str, dict[str, str]]:
-        """Hash the configuration of each action that the plan invokes."""
+        """Hash the configuration of each `action` block that the plan invokes."""
         values: dict[str, dict[str, str]] = {}
         for invocation in invocations:
+            # One action can have several triggers, so pointers start with the trigger's hash: `/HASH/config/command`.
+            # `/HASH/runs` is present even if the action has no configuration.
             prefix = join("", self._hash(invocation["trigger"]))
             leaves = _leaves({"config": invocation["after"], "runs": True}, prefix)
             hashes = values.setdefault(invocation["address"], {})
@@ -45,6 +61,7 @@ class ValueHasher(Struct, frozen=True):
             return {pointer: self._hash(value) for pointer, value in after.items()}
         if change["actions"] != ["update"]:
             return {}
+        # An attribute is not removed if its parent has a new value as a whole, such as an unknown one.
         before = _leaves(change.get("before"))
         removed = [pointer for pointer, _ in before if after.keys().isdisjoint(with_parents(pointer))]
         changed = {
@@ -57,7 +74,8 @@ class ValueHasher(Struct, frozen=True):
             return UNKNOWN_VALUE
         text = json.dumps(value, sort_keys=True, ensure_ascii=False)
         if self.mask(text) != text:
-            # The value's hash would reveal a short secret, and that of its masked text would match any other secret.
+            # The value contains a secret. Its hash would reveal a short secret, and a hash of the masked text would be
+            # the same for any other secret.
             return MASK
         hashed = [text, self.key] if has_marker(value, SENSITIVE) else text
         return digest(hashed)[-_VALUE_DIGEST_LENGTH:]
@@ -70,7 +88,7 @@ def object_address(resource: Mapping[str, Any]) -> str:
 
 
 def redact(value: Any, unknown: Any, sensitive: Any) -> Any:
-    """Replace the parts of a value that are true in the same-shaped `unknown` and `sensitive` masks with markers."""
+    """Put `UNKNOWN` or `SENSITIVE` in `value` wherever the tree `unknown` or `sensitive` has `true`."""
     if sensitive is True:
         return SENSITIVE
     if unknown is True:
@@ -98,9 +116,10 @@ def has_marker(value: Any, marker: object) -> bool:
 
 
 def edits(before: Any, after: Any, pointer: str = "") -> Iterator[list[Any]]:
-    """Compare two redacted values, and yield the pointer and both values of each attribute that may change.
+    """Compare two redacted values, and yield `[pointer, old, new]` for each attribute that may change.
 
-    An attribute that becomes unknown has no old value here, because it is often a counter or a time of the server.
+    An attribute that becomes unknown or sensitive yields only `[pointer, new]`. The old value of an unknown attribute
+    is often a counter or a timestamp that the server changes at any time.
     """
     if after is UNKNOWN or after is SENSITIVE:
         yield [pointer, after]
@@ -118,7 +137,10 @@ def _at(items: list[Any], index: int) -> Any:
 
 
 def _leaves(value: Any, pointer: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the attributes that are not null. A list of several items is one value, because sets have no order."""
+    """Yield the pointer and value of each nested attribute that is not null or empty.
+
+    A list of several items is yielded as one value, because it may be a set, whose items have no fixed position.
+    """
     if type(value) is dict and value is not SENSITIVE and value is not UNKNOWN:
         for name, item in value.items():
             yield from _leaves(item, join(pointer, name))

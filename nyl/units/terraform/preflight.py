@@ -1,4 +1,19 @@
-"""Check, before `init`, for withheld variables that would change the plan or the state, and for exposed secrets."""
+"""Check a unit's environment variables before `terraform init`.
+
+A unit does not inherit the whole environment of the runner, the machine or job that runs nyl. A variable that the
+runner has and the unit does not receive is "withheld". Suppose that a user runs:
+
+    TF_CLI_ARGS_plan=-target=aws_instance.web nyl reconcile
+
+If that variable is withheld, Terraform would apply the whole module, so nyl stops the unit.
+`preflight` runs three checks:
+
+1. `withheld_variables` finds the withheld variables that would have changed the plan or selected another state.
+2. `with_overrides` adds the options that the unit does receive, but that its spec overrides.
+3. `exposed_secrets` finds secrets in input variables that are not marked sensitive.
+
+The first two report each problem as a `Withheld`, which is a warning unless it `stops` the unit.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -36,7 +51,7 @@ _INDIRECT_LOCATION: Mapping[str, Mapping[str, tuple[str, ...]]] = {
         "KUBE_CTX_CLUSTER": ("config_context_cluster", "host", "in_cluster_config"),
     },
 }
-"""The variables that select a state but are not part of its name, each with the settings that override it."""
+"""Backend -> a variable that selects a state but that `state_location` omits -> the settings that override it."""
 
 
 def preflight(program: str, start: Start, context: ExecutionContext) -> Preflight:
@@ -47,13 +62,14 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
     problems = withheld_variables(program, start, context.variables, lambda: root.backend)
     problems = with_overrides(problems, start, context.variables, root.override)
     warnings = exposed_secrets(start.spec, lambda: root.module, start.secrets)
+    # A secret that this job lacks fails the unit, unless it is a `TF_VAR_` variable that Terraform would ignore.
     lacking_inputs = (name for name in start.lacking if name.startswith("TF_VAR_"))
     unused = (name for name in lacking_inputs if not _sets_input_variable(name, start.spec, lambda: root.module))
     return Preflight(tuple(problems), tuple(warnings), tuple(unused))
 
 
 def _terragrunt_preflight(program: str, start: Start, context: ExecutionContext) -> Preflight:
-    """The module has not been downloaded yet, so any variable may be one of its inputs."""
+    """Check without the module, which Terragrunt has not downloaded yet. Any variable may be one of its inputs."""
     from nyl.units.terraform.terragrunt.checks import read_config, withheld_by_terragrunt
 
     config = read_config(start.spec, context)
@@ -64,10 +80,11 @@ def _terragrunt_preflight(program: str, start: Start, context: ExecutionContext)
 def withheld_variables(
     program: str, start: Start, received: Mapping[str, str], backend: Callable[[], Backend]
 ) -> Iterator[Withheld]:
-    """Yield the runner's variables that would have changed the result, given those that the unit `received`."""
+    """Yield a problem for each withheld variable that matters. `received` are the variables that the unit gets."""
     withheld = {name: value for name, value in start.runner.items() if name not in received}
     for finding in (*_withheld_options(start, withheld), *_ignored_options(start, {**withheld, **received}, withheld)):
         if finding.stops and start.operation is UnitOperation.TEARDOWN:
+            # The user can only continue by unsetting the variable, and must know that this also drops any -target.
             yield replace(finding, problem=f"{finding.problem} (a teardown destroys the whole module)")
         else:
             yield finding
@@ -92,7 +109,11 @@ def withheld_variables(
 def with_overrides(
     withheld: Iterable[Withheld], start: Start, received: Mapping[str, str], find: Callable[[str], Override | None]
 ) -> Iterator[Withheld]:
-    """Add the passed options that the spec overrides, and do not advise passing a variable that has such an option."""
+    """Yield the `withheld` problems, and one more for each received option that the spec overrides.
+
+    For example, `spec.variables.size` overrides `TF_CLI_ARGS=-var=size=2`. `find` returns the first such option in a
+    variable's value.
+    """
     for finding in withheld:
         override = find(start.runner[finding.variable]) if finding.variable.startswith(_CLI_ARGS) else None
         if override:  # the usual advice, to pass the variable, would not help
@@ -110,7 +131,10 @@ def with_overrides(
 def exposed_secrets(
     spec: Mapping[str, Any], module: Callable[[], Module], github_secrets: Iterable[str] = ()
 ) -> Iterator[Diagnostic]:
-    """Warn about secrets in variables that the tool prints. nyl can mask only a secret's current value."""
+    """Warn about each secret in an input variable that is neither `sensitive` nor `ephemeral`.
+
+    Terraform prints such a variable's old and new value, but nyl can mask only a secret's current value.
+    """
     secrets = {variable: f"secret {key}" for variable, key in spec.get("env", {}).get("secrets", {}).items()}
     for variable, secret in (secrets | dict.fromkeys(github_secrets, "a GitHub secret")).items():
         if not _sets_input_variable(variable, spec, module):
@@ -135,7 +159,7 @@ def _sets_input_variable(variable: str, spec: Mapping[str, Any], module: Callabl
 
 @dataclass
 class _RootModule:
-    """The root module in a checkout. Unreadable files are skipped, because the tool reports them."""
+    """The root module in a checkout. Unreadable files are skipped, because Terraform reports them."""
 
     program: str
     spec: Mapping[str, Any]
@@ -172,6 +196,10 @@ def _advice_to_move(override: Override) -> str:
 
 
 def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Withheld]:
+    """Yield a problem for each withheld `TF_CLI_ARGS` variable that has an important option.
+
+    The `STOPPING` options, such as -target and -var, make Terraform plan other changes or use another state.
+    """
     for name in _cli_args_variables("init", *_commands_after_init(start)):
         options = _non_default_options(options_in(withheld.get(name, "")), start.operation)
         if option := _first_present((*STOPPING, *_WARNING_OPTIONS), options):
@@ -179,11 +207,16 @@ def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Wit
 
 
 def _ignored_options(start: Start, variables: Mapping[str, str], withheld: Mapping[str, str]) -> Iterator[Withheld]:
-    """Yield the variables of `apply` and `destroy` whose options the plan lacks. Passing them would not help."""
+    """Yield a problem for an option that is set for `apply` or `destroy`, but not for `plan`.
+
+    nyl applies a saved plan, so `TF_CLI_ARGS_apply=-target=x` has no effect even if the unit receives it. `variables`
+    are both the withheld and the received ones.
+    """
     planned = {option for name in _cli_args_variables("plan") for option in options_in(variables.get(name, ""))}
     for command in _REPLACED_COMMANDS.get(start.operation, ()):
         name = f"{_CLI_ARGS}_{command}"
         options = _non_default_options(options_in(start.runner.get(name, "")), start.operation) - planned
+        # `SCOPE` are the options, such as -target, that `apply` accepts with a saved plan but ignores.
         reported = STOPPING if name in withheld else SCOPE
         if option := _first_present(reported, options):
             problem = f"{name} contains -{option}, which has no effect on the saved plan that nyl applies"
@@ -215,6 +248,7 @@ def _cli_args_variables(*commands: str) -> list[str]:
 
 
 def _selects_state(name: str, value: str, backend: Backend, received: Mapping[str, str]) -> bool:
+    """Return whether the backend would use another state if the unit also received this variable."""
     if overriding := _INDIRECT_LOCATION.get(backend.type, {}).get(name):
         settings = {**backend.settings, **_workspaces_block(backend)}
         return not any(map(settings.get, overriding))
