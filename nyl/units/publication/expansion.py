@@ -42,28 +42,17 @@ def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
     Other errors in Kubernetes resources are reported during rendering.
     """
     document, _ = target_document(project, spec["target"])
-    if RELEASES in spec:
-        # Schema validation skips the field if its value is a reference.
-        message = "Field `spec.releases` cannot be set on a KubernetesPublication."
-        raise NylError(
-            Code.RESOURCE_INVALID,
-            message,
-            "remove it, and bind the inputs in the DeploymentTarget's `spec.releaseInputs`",
-        )
-    if spec.get("outputs"):
-        raise NylError(
-            Code.RESOURCE_INVALID,
-            "A KubernetesPublication has no outputs.",
-            "remove `spec.outputs` and use the `tree` artifact, as in `{unit: …, artifact: tree, pointer: /commit}`",
-        )
+    _check_unsupported_fields(spec)
     check_publishable(project, spec["target"])
-    if "copyOf" in document["spec"]:
-        _check_observable(project, spec["target"])
-        spec = with_copy(spec, project)
+    is_preview = "copyOf" in document["spec"]  # A preview deploys a copy of another target.
+    if is_preview:
+        _check_preview_has_context(project, spec["target"])
+        spec = with_copy(spec, project)  # Records where the copy is published, and makes its teardown watch Argo CD.
     claims = (f"DeploymentTarget {spec['target']}",)
-    pushes = tuple(_pushes(project, spec["target"]))
+    pushes = tuple(_pushed_branches(project, spec["target"]))
     errors = tuple(_attestation_errors(spec, project))
-    if not any(True for source in REFERENCE_KEYS for _ in written_bindings(document, source)):
+    has_references = any(any(written_bindings(document, key)) for key in REFERENCE_KEYS)
+    if not has_references:
         return Expansion(spec, claims=claims, pushes=pushes, errors=errors)
 
     releases, types = _unit_references(project, spec["target"])
@@ -89,6 +78,21 @@ def source_paths(project: Project, target: str) -> list[str]:
     return paths
 
 
+def _check_unsupported_fields(spec: Mapping[str, Any]) -> None:
+    if RELEASES in spec:
+        raise NylError(
+            Code.RESOURCE_INVALID,
+            "Field `spec.releases` cannot be set on a KubernetesPublication.",
+            "remove it, and bind the inputs in the DeploymentTarget's `spec.releaseInputs`",
+        )
+    if spec.get("outputs"):
+        raise NylError(
+            Code.RESOURCE_INVALID,
+            "A KubernetesPublication has no outputs.",
+            "remove `spec.outputs` and use the `tree` artifact, as in `{unit: …, artifact: tree, pointer: /commit}`",
+        )
+
+
 def _driver_attestations(spec: Mapping[str, Any]) -> list[str]:
     return [name for name, declaration in unit_attestations(spec).items() if not declaration.external]
 
@@ -105,7 +109,7 @@ def _attestation_errors(spec: Mapping[str, Any], project: Project) -> Iterator[N
             yield NylError(Code.RESOURCE_INVALID, message, f"set it to the cluster's kubeconfig context, or {external}")
 
 
-def _check_observable(project: Project, target: str) -> None:
+def _check_preview_has_context(project: Project, target: str) -> None:
     if cluster := _cluster_without_context(project, target):
         message = f"The removal of a preview requires `spec.live.context` on Cluster {cluster}, which runs Argo CD."
         raise NylError(Code.PREVIEW_INVALID, message, "set it to the cluster's kubeconfig context")
@@ -121,8 +125,8 @@ def _cluster_without_context(project: Project, target: str) -> str | None:
     return cluster if declarations.clusters[cluster].context is None else None
 
 
-def _pushes(project: Project, target: str) -> Iterator[PushedBranch]:
-    """Yield the target's branch, unless the target is invalid."""
+def _pushed_branches(project: Project, target: str) -> Iterator[PushedBranch]:
+    """Yield the branch to which the target is published, unless the target is invalid."""
     with suppress(NylError):
         declared = declared_target(project, target)
         publication = declared.publication
@@ -135,11 +139,12 @@ def _unit_references(project: Project, target: str) -> tuple[Releases, Mapping[s
     groups = _enabled_groups(declarations, target)
     document, _ = target_document(project, target)
     releases: dict[str, dict[str, Any]] = {}
-    for source in sorted(REFERENCE_KEYS):
-        for key, name, reference in written_bindings(document, source):
-            if key.partition("/")[0] in groups:
-                releases.setdefault(key, {})[name] = {source: dict(reference)}
-    return releases, _types(declarations, groups, releases)
+    for reference_key in sorted(REFERENCE_KEYS):  # `fromPromotion` and `fromUnit`
+        for address, input_name, reference in written_bindings(document, reference_key):
+            group, _, _ = address.partition("/")
+            if group in groups:
+                releases.setdefault(address, {})[input_name] = {reference_key: dict(reference)}
+    return releases, _input_types(declarations, groups, releases)
 
 
 def _enabled_groups(declarations: Declarations, target: str) -> dict[str, ApplicationGroup]:
@@ -153,19 +158,24 @@ def _enabled_groups(declarations: Declarations, target: str) -> dict[str, Applic
     return {name: group for name, group in groups.items() if group.enabled}
 
 
-def _types(declarations: Declarations, groups: Mapping[str, ApplicationGroup], releases: Releases) -> dict[str, str]:
-    """Return the input types that local Releases declare."""
+def _input_types(
+    declarations: Declarations, groups: Mapping[str, ApplicationGroup], releases: Releases
+) -> dict[str, str]:
+    """Return the inputs' declared types by JSON Pointer, such as `{"/releases/shop~1web/image": "string"}`.
+
+    The Releases of a group with a remote source are not read, so their inputs get no type.
+    """
     local = [group for group in groups.values() if not group.source.is_remote]
     try:
         declared_releases = group_releases(local, lambda group: declarations.releases)
     except NylError:
         return {}
     types = {}
-    for key, inputs in releases.items():
-        group, _, name = key.partition("/")
+    for address, inputs in releases.items():
+        group, _, name = address.partition("/")
         release = declared_releases.get(ReleaseAddress(group, name))
         for input_name in inputs:
             declared = release.document.inputs.get(input_name) if release else None
             if declared is not None:
-                types[join("", RELEASES, key, input_name)] = declared.type
+                types[join("", RELEASES, address, input_name)] = declared.type
     return types

@@ -90,24 +90,25 @@ def judge_rollout(published: Sequence[TreeApplication], seen: ClusterSnapshot) -
     """Compare a tree's Applications with the cluster's."""
     if absent := _absent_tree(published, seen.live):
         return Rollout((absent,))
-    of_catalog = [found for each in published if each.is_catalog for found in _judge(each, seen)]
-    # A child that the catalog has yet to create or update is explained by the catalog's finding.
-    judged = [each for each in published if each.is_catalog or not of_catalog or _is_applied(each, seen.live)]
-    of_children = [found for each in judged if not each.is_catalog for found in _judge(each, seen)]
-    if of_children:
-        # With a custom health check and waves, the catalog's sync waits for its children, so they decide the result.
-        of_catalog = [
-            replace(each, state=State.WAITING) if each.state is State.PROGRESSING else each for each in of_catalog
+    catalog_findings = _judge_all([each for each in published if each.is_catalog], seen)
+    judged = published
+    if catalog_findings:
+        judged = [each for each in published if each.is_catalog or _is_applied(each, seen.live)]
+    child_findings = _judge_all([each for each in judged if not each.is_catalog], seen)
+    if child_findings:
+        catalog_findings = [
+            replace(each, state=State.WAITING) if each.state is State.PROGRESSING else each for each in catalog_findings
         ]
-    findings = sorted((*of_catalog, *of_children), key=lambda finding: -finding.state)
+    findings = sorted((*catalog_findings, *child_findings), key=lambda finding: -finding.state)
     return Rollout(tuple(findings), _without_findings(judged, findings))
 
 
 def judge_preview(published: Sequence[TreeApplication], seen: ClusterSnapshot) -> Rollout:
     """Compare a preview's Applications with those that its ApplicationSet has created so far."""
-    findings = [found for each in published for found in _judge(each, seen, _CHECK_APPLICATION_SET)]
+    findings = _judge_all(published, seen, _CHECK_APPLICATION_SET)
     healthy = _without_findings(published, findings)
-    for name in sorted(seen.live.keys() - set(map(str, published))):
+    no_longer_published = seen.live.keys() - set(map(str, published))
+    for name in sorted(no_longer_published):
         fix = f"find the remaining objects with `argocd app get {name}`"
         findings.append(_finding(seen.live[name], State.PROGRESSING, "has not been deleted yet", fix=fix))
     return Rollout(tuple(sorted(findings, key=lambda finding: -finding.state)), healthy)
@@ -138,6 +139,12 @@ def _is_applied(published: TreeApplication, cluster: Mapping[str, LiveApplicatio
     return live is not None and live.source == published.source and published.cluster in live.destination
 
 
+def _judge_all(
+    published: Sequence[TreeApplication], seen: ClusterSnapshot, fix_if_absent: str = ""
+) -> list[UnhealthyApplication]:
+    return [finding for application in published for finding in _judge(application, seen, fix_if_absent)]
+
+
 def _judge(published: TreeApplication, seen: ClusterSnapshot, fix_if_absent: str = "") -> list[UnhealthyApplication]:
     """Return why an Application is not healthy."""
     name = str(published)
@@ -147,10 +154,10 @@ def _judge(published: TreeApplication, seen: ClusterSnapshot, fix_if_absent: str
     live = seen.live[name]
     revisions = seen.revisions.get(name, ())
     if live.metadata.deletion_timestamp is not None:
-        return [_restored(live)]
+        return [_judge_unwanted_deletion(live)]
     if finding := _judge_status(published, live, revisions, is_stale=name in seen.stale):
         return [finding]
-    removed = [seen.live[child] for child in _pruned_children(live) if child in seen.live and published.is_catalog]
+    removed = _removed_children(live, seen.live) if published.is_catalog else []
     if obstacles := [obstacle for each in (live, *removed) for obstacle in deletion_obstacles(each)]:
         return [UnhealthyApplication(name, State.BLOCKED, obstacle) for obstacle in obstacles]
     finding = _judge_operation(live, revisions) or _judge_sync(live, revisions, is_catalog=published.is_catalog)
@@ -182,8 +189,9 @@ def _judge_status(
         )
         return _finding(live, State.UNKNOWN, f"has no status newer than {live.status.reconciled_at}", fix=fix)
     # If Argo CD cannot read the branch, it reports the branch's name as the revision.
-    is_read = sync.revision in revisions or (sync.status == "Unknown" and not is_commit(sync.revision))
-    if not live.is_compared or not is_read:
+    failed_to_read = sync.status == "Unknown" and not is_commit(sync.revision)
+    has_tried_tree = sync.revision in revisions or failed_to_read
+    if not live.is_compared or not has_tried_tree:
         return _finding(live, State.WAITING, "has not read the published tree yet")
     if sync.status == "Unknown":
         fix = _dry_run_fix(live) if _REJECTED_DRY_RUN in live.errors else correct
@@ -204,9 +212,9 @@ def _judge_operation(live: LiveApplication, revisions: Collection[str]) -> Unhea
     last = live.status.operation_state
     if live.is_syncing:
         if last.is_running and is_commit(last.revision) and last.revision not in revisions:
-            predicate = f"is still syncing another tree, from commit {last.revision[:7]}"
+            summary = f"is still syncing another tree, from commit {last.revision[:7]}"
             fix = f"stop that sync with `argocd app terminate-op {live}`"
-            return _finding(live, State.UNSYNCED, predicate, last.message, fix)
+            return _finding(live, State.UNSYNCED, summary, last.message, fix)
         state = State.WAITING if live.status.health.status == "Suspended" else State.PROGRESSING
         fix = f"find the cause with `argocd app get {live}`, or increase the unit's `timeout`"
         finding = _finding(live, state, "is syncing", last.details, fix)
@@ -228,22 +236,29 @@ def _judge_sync(live: LiveApplication, revisions: Collection[str], *, is_catalog
     # An object that outlasts a sync, or that the sync policy never prunes, is kept on purpose. A removed Application
     # keeps its workloads running, so it counts until a sync with pruning has skipped it.
     never_prunes = automation is not None and "prune" not in automation
-    keeps = (was_synced and last.operation.sync.prune) if is_catalog else (was_synced or never_prunes)
-    differing = [resource for resource in status.resources if resource.status == "OutOfSync"]
-    pruned = [resource for resource in differing if resource.requires_pruning]
-    only_prunes = bool(pruned) and pruned == differing
-    fix = f"sync it manually with `argocd app sync {live}{' --prune' if pruned and not keeps else ''}`"
-    if status.sync.status == "Synced" or (only_prunes and keeps):
+
+    out_of_sync = [resource for resource in status.resources if resource.status == "OutOfSync"]
+    leftovers = [resource for resource in out_of_sync if resource.requires_pruning]
+    only_leftovers_differ = bool(leftovers) and leftovers == out_of_sync
+    accepts_leftovers = was_synced or never_prunes
+    if is_catalog:
+        accepts_leftovers = was_synced and last.operation.sync.prune
+
+    prune_option = " --prune" if leftovers and not accepts_leftovers else ""
+    fix = f"sync it manually with `argocd app sync {live}{prune_option}`"
+    if status.sync.status == "Synced" or (only_leftovers_differ and accepts_leftovers):
         if last.has_failed and not was_synced:
-            # Hooks are not compared, so a change to a hook starts no sync.
-            predicate = "failed to sync an older tree, and Argo CD will not start another sync"
-            return _finding(live, State.BLOCKED, predicate, fix=fix)
+            summary = "failed to sync an older tree, and Argo CD will not start another sync"
+            return _finding(live, State.BLOCKED, summary, fix=fix)
         return None
-    names = enumerated((each for each in differing if not (keeps and each.requires_pruning)), _MAX_LISTED)
+
+    if accepts_leftovers:
+        out_of_sync = [resource for resource in out_of_sync if not resource.requires_pruning]
+    names = enumerated(out_of_sync, _MAX_LISTED)
     if automation is None:
         return _finding(live, State.BLOCKED, "is OutOfSync and has no automated sync", names, fix)
-    is_emptied = len(pruned) == len(status.resources) and "allowEmpty" not in automation
-    if only_prunes and (never_prunes or is_emptied):
+    needs_allow_empty = len(leftovers) == len(status.resources) and "allowEmpty" not in automation
+    if only_leftovers_differ and (never_prunes or needs_allow_empty):
         return _finding(live, State.BLOCKED, "does not prune these objects automatically", names, fix)
     if was_synced and "selfHeal" in automation:
         fix = f"run `argocd app diff {live}`, and correct the difference or add it to `ignoreDifferences`"
@@ -256,12 +271,13 @@ def _judge_health(live: LiveApplication) -> UnhealthyApplication | None:
     health = live.status.health
     objects = [each for each in live.status.resources if not each.hook]
     unhealthy = [each for each in objects if each.health and each.health.status != "Healthy"]
-    counted = [each for each in unhealthy if not each.requires_pruning]
-    if health.status == "Healthy" or (unhealthy and not counted):
+    unhealthy_in_tree = [each for each in unhealthy if not each.requires_pruning]
+    only_leftovers_are_unhealthy = unhealthy and not unhealthy_in_tree
+    if health.status == "Healthy" or only_leftovers_are_unhealthy:
         return None
     state = {"Degraded": State.DEGRADED, "Suspended": State.WAITING}.get(health.status, State.PROGRESSING)
     finding = _finding(live, state, f"is {health.status}", health.message)
-    return replace(finding, suspects=tuple(counted or objects))
+    return replace(finding, suspects=tuple(unhealthy_in_tree or objects))
 
 
 def _judge_removals(catalog: LiveApplication, removed: Sequence[LiveApplication]) -> UnhealthyApplication | None:
@@ -273,24 +289,25 @@ def _judge_removals(catalog: LiveApplication, removed: Sequence[LiveApplication]
     return _finding(catalog, State.PROGRESSING, "is still deleting", enumerated(deleting, _MAX_LISTED), fix)
 
 
-def _restored(live: LiveApplication) -> UnhealthyApplication:
+def _judge_unwanted_deletion(live: LiveApplication) -> UnhealthyApplication:
     """Judge an Application that is being deleted although the tree contains it."""
-    predicate = "is published, but is still being deleted"
+    summary = "is published, but is still being deleted"
     if not any(deletion_obstacles(live)):
-        return _finding(live, State.WAITING, predicate)
+        return _finding(live, State.WAITING, summary)
     # Confirming the deletion would also delete the volumes of a Release that is declared.
     command = orphaning_command(live.metadata.namespace, live.metadata.name)
     fix = f"delete only the Application and keep its objects with `{command}`"
-    return _finding(live, State.BLOCKED, predicate, fix=fix)
+    return _finding(live, State.BLOCKED, summary, fix=fix)
 
 
-def _pruned_children(catalog: LiveApplication) -> list[str]:
-    pruned = {f"{each.namespace}/{each.name}" for each in catalog.status.resources if each.requires_pruning}
-    return [name for name in catalog.children if name in pruned]
+def _removed_children(catalog: LiveApplication, cluster: Mapping[str, LiveApplication]) -> list[LiveApplication]:
+    """Return the catalog's children that were removed from the tree, and are still in the cluster."""
+    to_prune = {f"{each.namespace}/{each.name}" for each in catalog.status.resources if each.requires_pruning}
+    return [cluster[name] for name in catalog.children if name in to_prune and name in cluster]
 
 
 def _finding(
-    live: LiveApplication, state: State, predicate: str, details: str = "", fix: str = ""
+    live: LiveApplication, state: State, summary: str, details: str = "", fix: str = ""
 ) -> UnhealthyApplication:
-    problem = f"Application {live} {predicate}" + (f": {one_line(details)}" if details else "")
+    problem = f"Application {live} {summary}" + (f": {one_line(details)}" if details else "")
     return UnhealthyApplication(str(live), state, Obstacle(problem, fix))

@@ -38,18 +38,21 @@ class PodInspector:
         self._objects: dict[Resource, Mapping[str, Any]] = {}
         self._listed: dict[tuple[str, str], Sequence[Mapping[str, Any]]] = {}
         self._denied: set[tuple[str, str]] = set()
-        self._workloads: set[Resource] = set()
-        self._earlier_attempts: dict[Resource, PodProblem] = {}
+        self._requested_workloads: set[Resource] = set()
+        self._failed_hooks: dict[Resource, PodProblem] = {}
         self._failure: QueryFailed | None = None
         """The latest explanation's failed query. The rest are skipped, because each can take minutes."""
 
     def explain(self, rollout: Rollout, healthy: Iterable[LiveApplication] = ()) -> Rollout:
         """Add causes to the findings, and a finding for each of the `healthy` Applications whose containers crash."""
         self._failure = None
-        first = rollout.findings[:_MAX_EXPLAINED]
-        findings = [*map(self._explained, first), *rollout.findings[_MAX_EXPLAINED:]]
-        unstable = [each for each in map(self._explained, self._restarting(healthy)) if each.state > State.HEALTHY]
-        return replace(rollout, findings=tuple(sorted((*findings, *unstable), key=lambda finding: -finding.state)))
+        findings = [self._with_causes(finding) for finding in rollout.findings[:_MAX_EXPLAINED]]
+        findings.extend(rollout.findings[_MAX_EXPLAINED:])
+        for candidate in self._crash_candidates(healthy):
+            finding = self._with_causes(candidate)
+            if finding.state > State.HEALTHY:
+                findings.append(finding)
+        return replace(rollout, findings=tuple(sorted(findings, key=lambda finding: -finding.state)))
 
     def explain_early(self, rollout: Rollout) -> Rollout:
         """Explain the findings whose Pods can be listed. A wait repeats this, so it does not repeat a failed query."""
@@ -60,7 +63,7 @@ class PodInspector:
     def missing_access(self) -> Obstacle | None:
         """Return why a crash loop may have gone unnoticed, if the role could not read Pods or their owners."""
         denied = {namespace for namespace, resource in self._denied if resource != _EVENTS}
-        unread = {each.namespace for each in self._workloads - self._objects.keys()}
+        unread = {each.namespace for each in self._requested_workloads - self._objects.keys()}
         namespaces = sorted(denied | unread)
         if not namespaces:
             return None
@@ -75,55 +78,63 @@ class PodInspector:
         return Obstacle(f"{_UNCHECKED}: {str(self._failure).rstrip('.')}", fix)
 
     def _may_list_pods(self, finding: UnhealthyApplication) -> bool:
-        return any(runs_pods(each) and (each.namespace, _PODS) not in self._denied for each in finding.suspects)
+        workloads = filter(runs_pods, finding.suspects)
+        return any((workload.namespace, _PODS) not in self._denied for workload in workloads)
 
-    def _restarting(self, healthy: Iterable[LiveApplication]) -> list[UnhealthyApplication]:
-        """Suspect the Applications that share a namespace with a crashing Pod. This takes one query per namespace."""
-        services = {
-            str(application): [
-                each for each in application.status.resources if is_service(each) and not each.requires_pruning
-            ]
-            for application in healthy
-        }
-        namespaces = sorted({each.namespace for resources in services.values() for each in resources})
+    def _crash_candidates(self, healthy: Iterable[LiveApplication]) -> list[UnhealthyApplication]:
+        """Return a tentative finding for each Application that has a workload in a namespace with a crashing Pod.
+
+        This takes one query per namespace. The state stays HEALTHY unless `_with_causes` traces the Pod to a suspect.
+        """
+        workloads = {str(application): _long_running_workloads(application) for application in healthy}
+        namespaces = sorted({each.namespace for resources in workloads.values() for each in resources})
         for namespace in namespaces:
-            # A role without access would otherwise log an error for every namespace.
-            if not self._update(namespace, _PODS):
+            if not self._try_list(namespace, _PODS):
                 break
         crashing = set(filter(self._has_crashing_pod, namespaces))
-        return [
-            UnhealthyApplication(name, State.HEALTHY, Obstacle(f"Application {name} is not stable"), suspects)
-            for name, resources in services.items()
-            if (suspects := tuple(each for each in resources if each.namespace in crashing))
-        ]
+        findings = []
+        for name, resources in workloads.items():
+            suspects = tuple(each for each in resources if each.namespace in crashing)
+            if suspects:
+                obstacle = Obstacle(f"Application {name} is not stable")
+                findings.append(UnhealthyApplication(name, State.HEALTHY, obstacle, suspects))
+        return findings
 
     def _has_crashing_pod(self, namespace: str) -> bool:
-        return any(may_be_crash_looping(pod, self._now()) for pod in self._listing(namespace).pods)
+        return any(may_be_crash_looping(pod, self._now()) for pod in self._last_listing(namespace).pods)
 
-    def _explained(self, finding: UnhealthyApplication) -> UnhealthyApplication:
-        if finding.command or not finding.suspects:  # It is explained already, or is not about objects.
+    def _with_causes(self, finding: UnhealthyApplication) -> UnhealthyApplication:
+        has_cause = bool(finding.command)  # Only a Pod's problem sets the command.
+        if has_cause or not finding.suspects:
             return finding
         wanted = [each for each in candidates(finding.suspects) if each.health is None or runs_pods(each)]
         if not self._failure:
             self._objects |= self._destination.read_resources(wanted)
         workloads = list(filter(runs_pods, wanted))
-        self._workloads.update(workloads)
+        self._requested_workloads.update(workloads)
         namespaces = sorted({each.namespace for each in workloads})
-        listings = {namespace: self._read(namespace) for namespace in namespaces}
-        problems = {each: found for each in workloads if (found := self._problem(each, listings[each.namespace]))}
-        problems = self._with_earlier_attempts(finding, problems)
-        hints = (self._hint(namespace) for namespace in namespaces)
-        return explained(finding, self._objects, problems, next(filter(None, hints), ""))
+        listings = {namespace: self._list_namespace(namespace) for namespace in namespaces}
+        problems = {}
+        for workload in workloads:
+            if problem := self._problem(workload, listings[workload.namespace]):
+                problems[workload] = problem
+        problems = self._with_failed_hooks(finding, problems)
+        hints = (self._access_hint(namespace) for namespace in namespaces)
+        first_hint = next(filter(None, hints), "")
+        return explained(finding, self._objects, problems, first_hint)
 
-    def _with_earlier_attempts(
+    def _with_failed_hooks(
         self, finding: UnhealthyApplication, problems: Mapping[Resource, PodProblem]
     ) -> dict[Resource, PodProblem]:
-        """Remember the problems of failed hooks, because a retry deletes their Pods and may fail without new ones."""
-        earlier = {each: self._earlier_attempts[each] for each in finding.suspects if each in self._earlier_attempts}
+        """Add the problems that hooks had in earlier attempts of the sync, and remember the present ones.
+
+        When Argo CD retries a sync, it deletes the failed hook's Pods. The retry may then fail without creating any.
+        """
+        earlier = {each: self._failed_hooks[each] for each in finding.suspects if each in self._failed_hooks}
         if finding.is_retrying:
             for resource, problem in problems.items():
                 if not is_service(resource):
-                    self._earlier_attempts[resource] = PodProblem(f"{problem.text}; Argo CD has deleted that Job")
+                    self._failed_hooks[resource] = PodProblem(f"{problem.text}; Argo CD has deleted that Job")
         return {**earlier, **problems}
 
     def _problem(self, resource: Resource, listing: NamespaceListing) -> PodProblem | None:
@@ -131,14 +142,14 @@ class PodInspector:
             return None
         return pod_problem(resource, msgspec.convert(self._objects[resource], Workload), listing, self._now())
 
-    def _read(self, namespace: str) -> NamespaceListing:
-        if self._update(namespace, _PODS):
-            self._update(namespace, _REPLICA_SETS)
-            self._update(namespace, _EVENTS, "--field-selector=type=Warning")
-        return self._listing(namespace)
+    def _list_namespace(self, namespace: str) -> NamespaceListing:
+        if self._try_list(namespace, _PODS):
+            self._try_list(namespace, _REPLICA_SETS)
+            self._try_list(namespace, _EVENTS, "--field-selector=type=Warning")
+        return self._last_listing(namespace)
 
-    def _update(self, namespace: str, resource: str, *options: str) -> bool:
-        """List a resource again, and return whether that succeeded."""
+    def _try_list(self, namespace: str, resource: str, *options: str) -> bool:
+        """Update `_listed` for one resource type, and return whether that succeeded."""
         if self._failure or (namespace, resource) in self._denied:
             return False
         try:
@@ -153,7 +164,7 @@ class PodInspector:
             return False
         return True
 
-    def _listing(self, namespace: str) -> NamespaceListing:
+    def _last_listing(self, namespace: str) -> NamespaceListing:
         pods, replica_sets, events = (
             self._listed.get((namespace, resource), ()) for resource in (_PODS, _REPLICA_SETS, _EVENTS)
         )
@@ -163,7 +174,7 @@ class PodInspector:
             msgspec.convert(events, tuple[WarningEvent, ...]),
         )
 
-    def _hint(self, namespace: str) -> str:
+    def _access_hint(self, namespace: str) -> str:
         if self._destination.cluster is None:
             return "To see the cause here, set `spec.live.context` on the target's Cluster"
         if any(denied == namespace for denied, _ in self._denied):
@@ -172,6 +183,11 @@ class PodInspector:
 
     def _now(self) -> datetime:
         return datetime.fromtimestamp(self._clock.now().epoch_seconds, UTC)
+
+
+def _long_running_workloads(application: LiveApplication) -> list[Resource]:
+    """Return the Deployments, StatefulSets and DaemonSets that are still among the Application's manifests."""
+    return [each for each in application.status.resources if is_service(each) and not each.requires_pruning]
 
 
 def _grant(namespace: str) -> str:

@@ -21,22 +21,24 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.publication.live import REFRESH, LiveApplication, Resource
 from nyl.units.source_project import SourceProject
 
-_RESOURCE = "applications.v1alpha1.argoproj.io"
-"""Without the version, kubectl discards its discovery cache in every call."""
-_SETS = "applicationsets.v1alpha1.argoproj.io"
+_APPLICATIONS = "applications.v1alpha1.argoproj.io"
+"""Includes the API version, because kubectl otherwise discards its discovery cache in every call."""
+_APPLICATION_SETS = "applicationsets.v1alpha1.argoproj.io"
 _SET_REFRESH = "argocd.argoproj.io/application-set-refresh"
 _BATCH_SIZE = 50
 """All names must fit on kubectl's command line."""
 _FIRST_PAUSE_SECONDS = 0.5
 _LONGEST_PAUSE_SECONDS = 5.0
 _PAUSE_FACTOR = 1.3
-_ACCESS = "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.optional` if you use it"
+_ACCESS_FIX = (
+    "check `live.context` of Argo CD's Cluster, and list `KUBECONFIG` in the unit's `env.optional` if you use it"
+)
 
 
 class QueryFailed(TracedError):
     """kubectl did not return the Applications. The message is a clause."""
 
-    def __init__(self, problem: str, fix: str = _ACCESS) -> None:
+    def __init__(self, problem: str, fix: str = _ACCESS_FIX) -> None:
         super().__init__(problem)
         self.fix = fix
 
@@ -68,18 +70,24 @@ class ClusterClient:
         This takes one request if the role may list them. Otherwise it takes one per namespace or Application.
         """
         wanted = {*names, catalog} - {""}
-        objects = self._objects(wanted)
-        children = set(_parse(catalog, objects[catalog]).children) if catalog in objects else set()
-        listed = set() if self._scope is _Scope.APPLICATION else _by_namespace(wanted).keys()
-        with suppress(QueryTooWide):  # The role need not cover the namespaces that the tree has left.
-            objects |= self._objects({name for name in children - wanted if name.partition("/")[0] not in listed})
-        return {name: _parse(name, objects[name]) for name in sorted(wanted | children) if name in objects}
+        objects = self._read_applications(wanted)
+        children = set(_to_application(catalog, objects[catalog]).children) if catalog in objects else set()
+        unread = children - wanted
+        if self._scope is not _Scope.APPLICATION:  # The query has returned whole namespaces, with the children in them.
+            listed_namespaces = _by_namespace(wanted).keys()
+            unread = {name for name in unread if name.partition("/")[0] not in listed_namespaces}
+        with suppress(QueryTooWide):
+            objects |= self._read_applications(unread)
+        return {name: _to_application(name, objects[name]) for name in sorted(wanted | children) if name in objects}
 
     def refresh(self, names: Collection[str]) -> bool:
         """Make Argo CD read the branch now instead of at its next poll. Return whether the role may do that."""
-        for namespace, resources in _batches(names) if self._may_refresh else ():
+        if not self._may_refresh:
+            return False
+        for namespace, resources in _batches(names):
+            arguments = (f"--namespace={namespace}", "--overwrite", "--", *resources, f"{REFRESH}=normal")
             try:
-                self._run("annotate", f"--namespace={namespace}", "--overwrite", "--", *resources, f"{REFRESH}=normal")
+                self._checked_output("annotate", *arguments)
             except QueryFailed:
                 self._may_refresh = False
                 show_progress(self.context, "Cannot request a refresh, so Argo CD may take some minutes to start")
@@ -88,16 +96,18 @@ class ClusterClient:
 
     def read_namespace(self, namespace: str, prefix: str) -> dict[str, LiveApplication]:
         """Return a namespace's Applications whose names start with `prefix`. Raises QueryFailed."""
-        output = self._run("get", "--output=json", _RESOURCE, "--chunk-size=0", f"--namespace={namespace}")
-        objects = _applications([output])
-        return {name: _parse(name, item) for name, item in objects.items() if name.startswith(f"{namespace}/{prefix}")}
+        query = (_APPLICATIONS, "--chunk-size=0", f"--namespace={namespace}")
+        objects = _parse_applications([self._checked_output("get", "--output=json", *query)])
+        full_prefix = f"{namespace}/{prefix}"
+        return {name: _to_application(name, item) for name, item in objects.items() if name.startswith(full_prefix)}
 
     def refresh_application_set(self, namespace: str, name: str) -> None:
         """Make an ApplicationSet read the branch now. Raises QueryFailed."""
+        arguments = (f"--namespace={namespace}", "--overwrite", f"{_APPLICATION_SETS}/{name}", f"{_SET_REFRESH}=true")
         try:
-            self._run("annotate", f"--namespace={namespace}", "--overwrite", f"{_SETS}/{name}", f"{_SET_REFRESH}=true")
+            self._checked_output("annotate", *arguments)
         except QueryFailed as error:
-            fix = f"check that it exists and that the role may `get` and `patch` it, or {_ACCESS}"
+            fix = f"check that it exists and that the role may `get` and `patch` it, or {_ACCESS_FIX}"
             raise QueryFailed(f"ApplicationSet {namespace}/{name} cannot be refreshed: {error}", fix) from None
 
     def terminate(self, application: LiveApplication) -> None:
@@ -109,14 +119,13 @@ class ClusterClient:
             {"op": "replace", "path": "/status/operationState/phase", "value": "Terminating"},
         ]
         metadata = application.metadata
-        address = (f"--namespace={metadata.namespace}", f"{_RESOURCE}/{metadata.name}")
-        # After a failure, the next poll tries again or reports the sync.
-        self._call("patch", *address, "--type=json", f"--patch={json.dumps(patch)}")
+        address = (f"--namespace={metadata.namespace}", f"{_APPLICATIONS}/{metadata.name}")
+        self._kubectl("patch", *address, "--type=json", f"--patch={json.dumps(patch)}")
 
     def refresh_interval(self, namespace: str) -> timedelta | None:
         """Return the longest time between Argo CD's own refreshes, or None if the role cannot read its settings."""
         try:
-            output = self._run("get", "--output=json", f"--namespace={namespace}", "configmap/argocd-cm")
+            output = self._checked_output("get", "--output=json", f"--namespace={namespace}", "configmap/argocd-cm")
             return configured_interval(json.loads(output).get("data") or {})
         except (QueryFailed, ValueError):
             return None
@@ -129,23 +138,25 @@ class ClusterClient:
             addresses = [each.address for each in wanted.values()][:_BATCH_SIZE]
             with suppress(QueryFailed, ValueError):
                 # kubectl prints the objects that it could read, even if it fails for others.
-                result = self._call("get", "--output=json", f"--namespace={namespace}", "--", *addresses)
+                result = self._kubectl("get", "--output=json", f"--namespace={namespace}", "--", *addresses)
                 items = {(item.get("kind"), item["metadata"]["name"]): item for _, item in _items(result.stdout)}
                 found |= {resource: items[key] for key, resource in wanted.items() if key in items}
         return found
 
     def list_objects(self, namespace: str, resource: str, *options: str) -> list[Mapping[str, Any]]:
         """Return a namespace's objects of one resource, such as `pods`. Raises QueryFailed."""
-        output = self._run("get", "--output=json", f"--namespace={namespace}", resource, *options)
+        output = self._checked_output("get", "--output=json", f"--namespace={namespace}", resource, *options)
         try:
             return [item for _, item in _items(output)]
         except ValueError:
             raise QueryFailed(f"kubectl did not return a list of {resource}") from None
 
-    def _objects(self, names: Collection[str]) -> dict[str, Any]:
-        """Read at least these Applications, in the widest scope that has not been denied."""
+    def _read_applications(self, names: Collection[str]) -> dict[str, Any]:
+        """Read these Applications and any others that the query returns. Use the widest scope that has not failed."""
         namespaces = _by_namespace(names)
-        scope = self._scope if len(namespaces) > 1 else max(self._scope, _Scope.NAMESPACE)
+        scope = self._scope
+        if scope is _Scope.CLUSTER and len(namespaces) <= 1:
+            scope = _Scope.NAMESPACE
         if scope is _Scope.CLUSTER:
             queries = [["--all-namespaces"]]
         elif scope is _Scope.NAMESPACE:
@@ -153,22 +164,22 @@ class ClusterClient:
         else:
             queries = [[f"--namespace={each}", "--ignore-not-found", "--", *batch] for each, batch in _batches(names)]
         try:
-            kind = [] if scope is _Scope.APPLICATION else [_RESOURCE, "--chunk-size=0"]
-            outputs = [self._run("get", "--output=json", *kind, *query) for query in queries]
+            kind = [] if scope is _Scope.APPLICATION else [_APPLICATIONS, "--chunk-size=0"]
+            outputs = [self._checked_output("get", "--output=json", *kind, *query) for query in queries]
         except QueryTooWide:
             if scope is _Scope.APPLICATION:
                 raise
             self._scope = _Scope(scope + 1)
             show_progress(self.context, f"Reading each {self._scope.name.capitalize()} separately instead")
-            return self._objects(names)
-        return _applications(outputs)
+            return self._read_applications(names)
+        return _parse_applications(outputs)
 
-    def _run(self, verb: str, *arguments: str) -> bytes:
-        result = self._call(verb, *arguments)
-        _check(result)
+    def _checked_output(self, verb: str, *arguments: str) -> bytes:
+        result = self._kubectl(verb, *arguments)
+        _raise_if_failed(result)
         return result.stdout
 
-    def _call(self, verb: str, *arguments: str) -> ToolResult:
+    def _kubectl(self, verb: str, *arguments: str) -> ToolResult:
         if self.cluster is None:
             fix = "set `spec.live.context` on the Cluster that runs Argo CD"
             raise QueryFailed("the Cluster of its Argo CD has no live.context to look with", fix)
@@ -203,14 +214,15 @@ def polls(context: ExecutionContext, until: float) -> Iterator[None]:
 
 
 def _duration(text: str) -> timedelta:
-    return parse_duration(text) if text.strip("0hms") else timedelta()
+    is_zero = not text.strip("0hms")  # such as `0`, `0s` or `0h0m`
+    return timedelta() if is_zero else parse_duration(text)
 
 
 def _by_namespace(names: Collection[str]) -> dict[str, list[str]]:
     resources: dict[str, list[str]] = {}
     for application in sorted(names):
         namespace, _, name = application.partition("/")
-        resources.setdefault(namespace, []).append(f"{_RESOURCE}/{name}")
+        resources.setdefault(namespace, []).append(f"{_APPLICATIONS}/{name}")
     return resources
 
 
@@ -220,7 +232,7 @@ def _batches(names: Collection[str]) -> Iterator[tuple[str, Sequence[str]]]:
             yield namespace, resources[start : start + _BATCH_SIZE]
 
 
-def _check(result: ToolResult) -> None:
+def _raise_if_failed(result: ToolResult) -> None:
     if result.missing:
         raise QueryFailed("there is no kubectl on the PATH of the unit", "install kubectl")
     if result.start_error is not None:
@@ -240,7 +252,7 @@ def _check(result: ToolResult) -> None:
         raise QueryTooWide("kubectl printed more than nyl reads")
 
 
-def _applications(outputs: Sequence[bytes]) -> dict[str, Any]:
+def _parse_applications(outputs: Sequence[bytes]) -> dict[str, Any]:
     try:
         return {name: item for output in outputs for name, item in _items(output)}
     except ValueError:
@@ -264,7 +276,7 @@ def _items(output: bytes) -> Iterator[tuple[str, Mapping[str, Any]]]:
         yield f"{metadata.get('namespace')}/{metadata['name']}", item
 
 
-def _parse(name: str, item: Mapping[str, Any]) -> LiveApplication:
+def _to_application(name: str, item: Mapping[str, Any]) -> LiveApplication:
     try:
         return msgspec.convert(item, LiveApplication)
     except msgspec.ValidationError as error:

@@ -90,6 +90,11 @@ class _Task(Fields, frozen=True):
     hook_phase: str = ""
     message: str = ""
 
+    @property
+    def was_rejected(self) -> bool:
+        """Whether the object could not be applied. Its `hook_phase` is then `Failed` too, although it never ran."""
+        return self.status == "SyncFailed"
+
 
 class _SyncRun(Fields, frozen=True):
     """A sync as it was requested, as it ran, or as the history lists it."""
@@ -125,23 +130,23 @@ class _Operation(Fields, frozen=True):
 
     @property
     def has_failed_hook(self) -> bool:
-        return any(task.hook_phase == "Failed" and task.status != "SyncFailed" for task in self.sync_result.resources)
+        return any(task.hook_phase == "Failed" and not task.was_rejected for task in self.sync_result.resources)
 
     @property
     def unfinished(self) -> tuple[Resource, ...]:
         """The applied objects and hooks that it waits for, or that have failed."""
         tasks = (task for task in self.sync_result.resources if task.hook_phase in ("Running", "Failed"))
-        applied = (task for task in tasks if task.status != "SyncFailed")
+        applied = (task for task in tasks if not task.was_rejected)
         return tuple(Resource(task.group, task.kind, task.namespace, task.name) for task in applied)
 
     @property
     def details(self) -> str:
         """Its message, and the objects that failed. The message does not name a failed hook."""
-        failed = [
-            f"{task.kind} {task.name}" + ("" if task.message in self.message else f" ({one_line(task.message)})")
-            for task in self.sync_result.resources
-            if task.hook_phase in ("Failed", "Error") or task.status == "SyncFailed"
-        ]
+        failed = []
+        for task in self.sync_result.resources:
+            if task.hook_phase in ("Failed", "Error") or task.was_rejected:
+                reason = "" if task.message in self.message else f" ({one_line(task.message)})"
+                failed.append(f"{task.kind} {task.name}{reason}")
         return one_line(self.message) + (f"; check {enumerated(failed, _MAX_LISTED)}" if failed else "")
 
 
@@ -220,9 +225,11 @@ class LiveApplication(Fields, frozen=True):
     @property
     def is_syncing(self) -> bool:
         """Whether an operation is in progress, or finished after the status was computed."""
+        if self.operation is not None:
+            return True
         finished = self.status.operation_state.finished_at
         reconciled = self.status.reconciled_at
-        return self.operation is not None or (finished is not None and (reconciled is None or reconciled < finished))
+        return finished is not None and (reconciled is None or reconciled < finished)
 
     @property
     def synced_revision(self) -> str:
@@ -261,10 +268,10 @@ def deletion_obstacles(application: LiveApplication) -> Iterator[Obstacle]:
                 problem = f"Argo CD cannot delete Application {application}: {one_line(condition.message)}"
                 yield Obstacle(problem, "fix the cause of this DeletionError")
         if protected and not _is_confirmed(application, metadata.deletion_timestamp):
-            yield Obstacle(_awaiting(application, protected), confirm)
+            yield Obstacle(_confirmation_problem(application, protected), confirm)
     elif _awaits_pruning_confirmation(application):
         if pruned := [resource for resource in protected if resource.requires_pruning]:
-            yield Obstacle(_awaiting(application, pruned), confirm)
+            yield Obstacle(_confirmation_problem(application, pruned), confirm)
         else:  # Confirming would delete objects that the branch contains again.
             problem = f"Application {application} awaits confirmation to delete objects that were since restored"
             yield Obstacle(problem, f"stop that sync with `argocd app terminate-op {application}`")
@@ -292,7 +299,7 @@ def _ignore_rules(spec: Mapping[str, Any]) -> list[dict[str, Any]]:
     return [{key: value for key, value in rule.items() if value} for rule in rules]
 
 
-def _awaiting(application: LiveApplication, resources: list[Resource]) -> str:
+def _confirmation_problem(application: LiveApplication, resources: list[Resource]) -> str:
     return f"Application {application} awaits confirmation to delete {enumerated(resources, _MAX_LISTED)}"
 
 

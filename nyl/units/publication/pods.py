@@ -20,7 +20,7 @@ STABLE_AFTER = timedelta(minutes=1)
 _SHORT_RUN = timedelta(minutes=10)
 """After a longer run, kubelet also resets the container's back-off."""
 _RESTARTS_OF_A_LOOP = 3
-_STOPPED = (0, 137, 143)
+_EXIT_CODES_OF_A_STOP = (0, 137, 143)
 """The exit codes after a graceful shutdown, SIGKILL and SIGTERM."""
 _NEVER = datetime.fromtimestamp(0, UTC)
 _SERVICES = (("apps", "Deployment"), ("apps", "StatefulSet"), ("apps", "DaemonSet"))
@@ -38,7 +38,7 @@ _CONFIGURATION_ERRORS = (
 _SETUP_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
 _RESTARTING_PROBES = ("Liveness probe", "Startup probe")
 _PROBES = ("Readiness probe", *_RESTARTING_PROBES)
-_HARMLESS = re.compile(
+_SAFE_TO_QUOTE = re.compile(
     r"HTTP probe failed with statuscode: \d{3}|connection refused|context deadline exceeded|timed out|"
     "executable file not found|no such file or directory|permission denied"
 )
@@ -67,8 +67,8 @@ class _Condition(Fields, frozen=True):
     message: str = ""
 
 
-class _Phase(Fields, frozen=True):
-    """A container's time of waiting, of running, or a run that has ended."""
+class _StateDetails(Fields, frozen=True):
+    """The fields of a container's `waiting`, `running` or `terminated` state. A terminated state describes one run."""
 
     reason: str = ""
     message: str = ""
@@ -85,16 +85,16 @@ class _Phase(Fields, frozen=True):
 
     @property
     def was_complete(self) -> bool:
-        """Whether it succeeded after a stable run, as a queue worker with a time limit does."""
+        """Whether the container ran stably and then exited with code 0, as a queue worker with a time limit does."""
         if self.exit_code or not (self.started_at and self.finished_at):
             return False
         return self.finished_at - self.started_at >= STABLE_AFTER
 
 
 class _ContainerState(Fields, frozen=True):
-    waiting: _Phase | None = None
-    running: _Phase | None = None
-    terminated: _Phase | None = None
+    waiting: _StateDetails | None = None
+    running: _StateDetails | None = None
+    terminated: _StateDetails | None = None
 
 
 class _Container(Fields, frozen=True):
@@ -241,7 +241,7 @@ def _blocking_pod(resource: Resource, service: Workload, listing: NamespaceListi
             delete = f"kubectl -n {resource.namespace} delete pod {pod.metadata.name}"
             # It may only be slow to start, as during a database's recovery.
             text = f"the update waits for an older Pod that is not ready; run `{delete}` if it cannot recover"
-            return PodProblem(text, _describe(pod))
+            return PodProblem(text, _describe_command(pod))
     return None
 
 
@@ -254,18 +254,18 @@ def _creation_problem(
         return PodProblem(one_line(condition.message), describe)
     # An event outlasts its cause by an hour, and a StatefulSet creates no Pod while the previous one is starting.
     is_missing = len(pods) < workload.wanted_pods and all(pod.condition("Ready") for pod in pods)
-    if is_missing and (event := _latest(events, workload, "FailedCreate")):
+    if is_missing and (event := _latest_event(events, workload, "FailedCreate")):
         return PodProblem(one_line(event.message), describe)
     return None
 
 
 def _problems(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
     if unscheduled := pod.condition("PodScheduled", "False"):
-        yield PodProblem(f"a Pod cannot be scheduled: {one_line(unscheduled.message)}", _describe(pod))
+        yield PodProblem(f"a Pod cannot be scheduled: {one_line(unscheduled.message)}", _describe_command(pod))
     yield from _container_problems(pod, events, now)
     containers = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    if all(each.is_being_created for each in containers) and (event := _latest(events, pod, *_SETUP_EVENTS)):
-        yield PodProblem(f"a Pod cannot start: {one_line(event.message)}", _describe(pod))
+    if all(each.is_being_created for each in containers) and (event := _latest_event(events, pod, *_SETUP_EVENTS)):
+        yield PodProblem(f"a Pod cannot start: {one_line(event.message)}", _describe_command(pod))
 
 
 def _container_problems(pod: Workload, events: Sequence[WarningEvent], now: datetime) -> Iterator[PodProblem]:
@@ -287,15 +287,17 @@ def _container_problem(
         return None
     state = container.state
     if state.waiting and state.waiting.reason in _CONFIGURATION_ERRORS:
-        return PodProblem(f"cannot start: {one_line(state.waiting.message)}", _describe(pod))
+        return PodProblem(f"cannot start: {one_line(state.waiting.message)}", _describe_command(pod))
     if crash := _crash(pod, container, events, now):
         return crash
     if state.waiting:
-        return PodProblem(f"cannot start: {state.waiting.reason}{_excerpt(state.waiting.message)}", _describe(pod))
+        return PodProblem(
+            f"cannot start: {state.waiting.reason}{_safe_excerpt(state.waiting.message)}", _describe_command(pod)
+        )
     if container.ready or not state.running:
         return None
     probe = _failed_probe(pod, events, _PROBES, since=state.running.started_at)
-    return PodProblem(f"fails {probe}", _describe(pod)) if probe else None
+    return PodProblem(f"fails {probe}", _describe_command(pod)) if probe else None
 
 
 def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime) -> PodProblem | None:
@@ -309,21 +311,28 @@ def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent],
     runs = [each for each in (container.state.terminated, container.last_state.terminated) if each]
     if running and container.restart_count and not runs:  # kubelet's garbage collection has removed the previous run.
         text = f"has just started again; {counted(container.restart_count, 'restart')}"
-        return PodProblem(text, _describe(pod), State.PROGRESSING)
+        return PodProblem(text, _describe_command(pod), State.PROGRESSING)
     if not runs:
         return None
-    last = runs[0]
+    last = runs[0]  # The most recent run comes first.
     has_succeeded = last.exit_code == 0 and (pod.status.phase == "Succeeded" or not container.restart_count)
     if has_succeeded:
         return None
-    state = _state_after(runs, container)
+    return _exit_problem(pod, container, last, events, _state_after_crash(runs, container))
+
+
+def _exit_problem(
+    pod: Workload, container: _Container, last: _StateDetails, events: Sequence[WarningEvent], state: State
+) -> PodProblem:
+    """Describe why the container's `last` run ended."""
     restarts = f"; {counted(container.restart_count, 'restart')}" if container.restart_count else ""
     if last.reason == "OOMKilled":
-        return PodProblem(f"ran out of memory and was OOMKilled{restarts}", _describe(pod), state)
+        return PodProblem(f"ran out of memory and was OOMKilled{restarts}", _describe_command(pod), state)
     if last.reason == "StartError":
-        return PodProblem(f"cannot start its command{_excerpt(last.message)}{restarts}", _describe(pod), state)
-    # kubelet throttles a Pod's events after a few restarts, so an older event also explains a stop.
-    since = None if last.exit_code in _STOPPED else last.started_at
+        return PodProblem(
+            f"cannot start its command{_safe_excerpt(last.message)}{restarts}", _describe_command(pod), state
+        )
+    since = None if last.exit_code in _EXIT_CODES_OF_A_STOP else last.started_at
     probe = _failed_probe(pod, events, _RESTARTING_PROBES, since)
     if last.was_complete and not probe:
         state = State.HEALTHY
@@ -332,8 +341,8 @@ def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent],
     return PodProblem(f"exited with code {last.exit_code}{cause}{restarts}", logs, state)
 
 
-def _state_after(runs: Sequence[_Phase], container: _Container) -> State:
-    """Judge a crash. The count of restarts may be months old, so only short runs suggest a loop."""
+def _state_after_crash(runs: Sequence[_StateDetails], container: _Container) -> State:
+    """Decide whether a crash is a loop. The restart count may be months old, so the latest runs must be short too."""
     if not all(run.was_short for run in runs):
         return State.HEALTHY
     if container.restart_count >= _RESTARTS_OF_A_LOOP and not container.state.running:
@@ -345,21 +354,21 @@ def _failed_probe(
     pod: Workload, events: Sequence[WarningEvent], probes: tuple[str, ...], since: datetime | None
 ) -> str:
     """Name the one of these probes that failed last, or return ''."""
-    event = _latest([each for each in events if each.message.startswith(probes)], pod, "Unhealthy")
+    event = _latest_event([each for each in events if each.message.startswith(probes)], pod, "Unhealthy")
     if event is None or (event.last_timestamp or _NEVER) < (since or _NEVER):
         return ""
-    return f"its {event.message.split()[0].lower()} probe{_excerpt(event.message)}"
+    return f"its {event.message.split()[0].lower()} probe{_safe_excerpt(event.message)}"
 
 
-def _excerpt(message: str) -> str:
-    match = _HARMLESS.search(message)
+def _safe_excerpt(message: str) -> str:
+    match = _SAFE_TO_QUOTE.search(message)
     return f": {match[0]}" if match else ""
 
 
-def _latest(events: Sequence[WarningEvent], subject: Workload, *reasons: str) -> WarningEvent | None:
+def _latest_event(events: Sequence[WarningEvent], subject: Workload, *reasons: str) -> WarningEvent | None:
     own = [each for each in events if each.involved_object.uid == subject.metadata.uid and each.reason in reasons]
     return max(own, key=lambda event: event.last_timestamp or _NEVER, default=None)
 
 
-def _describe(pod: Workload) -> str:
+def _describe_command(pod: Workload) -> str:
     return f"describe pod/{pod.metadata.name}"

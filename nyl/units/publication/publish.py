@@ -3,8 +3,8 @@
 If the branch moves during a publication, every step that depends on it is repeated on the new head.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
 
 from msgspec import Struct
 
@@ -88,18 +88,20 @@ class _Change(Struct, frozen=True):
 
 def execute(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     """Publish a unit's tree. Failures have no effect; a push that may have succeeded yields Uncertain."""
-    outcome = _run(unit, context, lambda publication: publication.published())
+    outcome = _run_with_timeout(unit, context, lambda publication: publication.execute())
     if isinstance(outcome, Succeeded) and context.source is not None and attests_health(unit.spec):
         from nyl.units.publication.rollout import await_rollout
 
         receipt = replace(context.receipt, artifacts=outcome.artifacts)
         return replace(outcome, attestations=await_rollout(unit, context, context.source, receipt))
-    return replace(outcome, started=False) if isinstance(outcome, Failed) else outcome
+    if isinstance(outcome, Failed):
+        return replace(outcome, started=False)  # A failed publication has pushed nothing, so it has had no effects.
+    return outcome
 
 
 def plan(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> PlanOutcome:
     """Return the changes that publishing would make."""
-    return _run(unit, context, lambda publication: publication.planned(receipt))
+    return _run_with_timeout(unit, context, lambda publication: publication.plan(receipt))
 
 
 def planned_change(
@@ -181,10 +183,10 @@ def recheck(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts
     return Verified(False, attestations=await_rollout(unit, context, context.source, receipt))
 
 
-def _run(
+def _run_with_timeout(
     unit: ResolvedUnit, context: ExecutionContext, operation: "Callable[[_Publication], _Outcome]"
 ) -> _Outcome | Failed:
-    """Run an operation within the unit's timeout. The push comes last, so an earlier error has no effect."""
+    """Run `operation` until the unit's timeout. Errors become retryable failures, because they precede the push."""
     source = context.source
     if source is None:
         return NO_PROJECT
@@ -194,7 +196,7 @@ def _run(
             return operation(_Publication(unit, context, source, session, stop))
         except NylError as error:
             if not stop.requested:
-                return retryable_failure(format_error_reason(error, lambda diagnostic: _fix(unit, diagnostic)))
+                return retryable_failure(format_error_reason(error, lambda diagnostic: _fix_for_unit(unit, diagnostic)))
             reason = (
                 f"the unit timed out after {format_duration(unit.timeout)}"
                 if stop.timed_out
@@ -222,16 +224,16 @@ class _Publication:
         self._target = declared_target(session.project, unit.spec["target"])
         self._rendering: UnitRendering | None = None
 
-    def published(self) -> Outcome:
+    def execute(self) -> Outcome:
         """Publish, retrying if the branch moves. Raises NylError only if nothing was pushed."""
         return retry_branch_races(self._attempt, self._source.clock.sleep)
 
-    def planned(self, receipt: ReceiptFacts) -> PlanOutcome:
+    def plan(self, receipt: ReceiptFacts) -> PlanOutcome:
         """Plan against the branch's current head. Raises NylError."""
-        change = self._change(receipt, neighbours_of(self._source, self._target.name))
+        change = self._compare_with_branch(receipt, neighbours_of(self._source, self._target.name))
         if isinstance(change, Failed):
             return change
-        self._warn(change.rendering)
+        self._report_render_warnings(change.rendering)
         report_warnings(self._context, change.warnings)
         self._warn_if_blocked(change.update, receipt)
         return self._describe(change)
@@ -251,9 +253,9 @@ class _Publication:
 
         Units in this run that share the branch take turns instead of racing.
         """
-        if not self._reads_state:
+        if not self._reads_inputs_from_branch:
             publication = self._target.publication
-            reuse = _reuse(self._context.receipt, lambda: self._source.peek_publication(publication))
+            reuse = _reusable_tree(self._context.receipt, lambda: self._source.peek_publication(publication))
             self._render(lambda: self._source.open_publication(publication), reuse)
         neighbours = neighbours_of(self._source, self._target.name)
         with taking_turns(self._source, self._target, neighbours):
@@ -262,7 +264,7 @@ class _Publication:
     def _attempt_locked(self, neighbours: Sequence[Neighbour]) -> Outcome:
         receipt = self._context.receipt
         context = self._context
-        change = self._change(receipt, neighbours)
+        change = self._compare_with_branch(receipt, neighbours)
         if isinstance(change, Failed):
             return change
         tree = change.rendering.tree
@@ -273,18 +275,22 @@ class _Publication:
         update.check(force=receipt.drifted)
         self._raise_if_stopped()
         commit = publish(tree, update, change.branch, self._source.committer(), self._may_continue)
-        self._warn(change.rendering)
+        self._report_render_warnings(change.rendering)
         before = receipt.artifacts.get(TREE)
         artifact = published_tree(self._target, self._source, change.branch, update, commit, before)
+        self._warn_if_moved(change, artifact, before)
+        return Succeeded(artifacts={TREE: artifact})
+
+    def _warn_if_moved(self, change: _Change, artifact: Mapping[str, Any], before: Mapping[str, Any] | None) -> None:
+        """Warn if the new `tree` artifact has another location than the previous one, `before`."""
         former = former_place(artifact, before)
         # If the previous index is here too, only the repository's URL has changed.
         if former is not None and before and before.get("indexDigest") != index_digest(change.branch):
-            message = f"The tree is now published to {update.place}. The previous tree remains in {former}."
+            message = f"The tree is now published to {change.update.place}. The previous tree remains in {former}."
             self._context.warn(message, "delete the previous tree from its branch when it is no longer deployed")
         elif url := former_url(artifact, before):
             message = f"The Applications now read from {artifact['repository']}, but Argo CD still reads {url}."
             self._context.warn(message, "apply the catalog Application again, from the published tree")
-        return Succeeded(artifacts={TREE: artifact})
 
     def _may_continue(self) -> bool:
         return not self._stop.requested
@@ -294,17 +300,18 @@ class _Publication:
             message = "The publication was stopped before any changes were pushed."
             raise NylError(Code.RUN_CANCELLED, message, "run the command again")
 
-    def _change(self, receipt: ReceiptFacts, neighbours: Sequence[Neighbour]) -> _Change | Failed:
+    def _compare_with_branch(self, receipt: ReceiptFacts, neighbours: Sequence[Neighbour]) -> _Change | Failed:
+        """Render the tree and compare it with the branch. Fail if inputs have changed or the tree has another owner."""
         environment = self._unit.environment
         owner = IndexOwner(environment, receipt.uid or "", self._source.state_of(environment))
         branch = self._source.open_publication(self._target.publication)
-        rendering = self._render(lambda: branch, _reuse(receipt, lambda: branch))
+        rendering = self._render(lambda: branch, _reusable_tree(receipt, lambda: branch))
         changed = self._changed_inputs(rendering)
         if changed is not None:
             return retryable_failure(changed)
-        conflict = refused_owner(branch, owner, self._source) or refused_project(
-            self._target, branch, owner, self._source
-        )
+        conflict = refused_owner(branch, owner, self._source)
+        if conflict is None:
+            conflict = refused_project(self._target, branch, owner, self._source)
         if conflict is not None:
             return conflict
         update = published_update(rendering.tree, branch, owner)
@@ -312,13 +319,14 @@ class _Publication:
         return _Change(rendering, branch, checked.update, checked.warnings)
 
     @property
-    def _reads_state(self) -> bool:
+    def _reads_inputs_from_branch(self) -> bool:
+        """Whether a Release's input comes from a file on the branch, through `fromPublication`."""
         return any(publication_bindings(self._target))
 
-    def _render(self, open_state: Callable[[], PublishedFolder], reuse: Reuse | None) -> UnitRendering:
+    def _render(self, open_branch: Callable[[], PublishedFolder], reuse: Reuse | None) -> UnitRendering:
         """Render the tree. A retry renders again only if bindings read from the branch."""
-        if self._rendering is None or self._reads_state:
-            self._rendering = render_unit(self._session, self._unit.spec, open_state, reuse)
+        if self._rendering is None or self._reads_inputs_from_branch:
+            self._rendering = render_unit(self._session, self._unit.spec, open_branch, reuse)
         return self._rendering
 
     def _changed_inputs(self, rendering: UnitRendering) -> str | None:
@@ -337,15 +345,20 @@ class _Publication:
             update.check(force=receipt.drifted)
         except NylError as error:
             for diagnostic in error.diagnostics:
-                self._context.warn(f"Publishing would fail. {diagnostic.message}", _fix(self._unit, diagnostic))
+                self._context.warn(
+                    f"Publishing would fail. {diagnostic.message}", _fix_for_unit(self._unit, diagnostic)
+                )
 
-    def _warn(self, rendering: UnitRendering) -> None:
+    def _report_render_warnings(self, rendering: UnitRendering) -> None:
         for warning in rendering.tree.warnings:
             self._context.warn(warning.message, warning.fix)
 
 
-def _reuse(receipt: ReceiptFacts, open_tree: Callable[[], PublishedFolder | None]) -> Reuse | None:
-    """Allow reuse if the index is the one that the unit published. A forced run or a repair renders every Release."""
+def _reusable_tree(receipt: ReceiptFacts, open_tree: Callable[[], PublishedFolder | None]) -> Reuse | None:
+    """Allow the rendering to copy unchanged Releases from the branch, if its index is the one in the unit's receipt.
+
+    Return None to render every Release, as in a forced run or a repair of drift.
+    """
     recorded = receipt.artifacts.get(TREE, {}).get("indexDigest")
     if receipt.drifted or recorded is None:
         return None
@@ -357,7 +370,8 @@ def _reuse(receipt: ReceiptFacts, open_tree: Callable[[], PublishedFolder | None
     return Reuse(open_own_tree, is_trusted=True)
 
 
-def _fix(unit: ResolvedUnit, diagnostic: Diagnostic) -> str:
+def _fix_for_unit(unit: ResolvedUnit, diagnostic: Diagnostic) -> str:
+    """Return an error's fix. For files that were edited on the branch, suggest the unit's reconcile command."""
     if diagnostic.code is not Code.TREE_EDITED:
         return diagnostic.fix
     reapply = command("reconcile", unit.environment, unit=unit.name, reapply=True, reason=REASON)

@@ -76,7 +76,7 @@ def current_tree(
     `started` means that the removal of the Applications was already published or is unnecessary. Raises NYL-TREE-INDEX
     for an invalid index unless `order` allows an incomplete teardown.
     """
-    has_receipt = TREE in receipt.artifacts
+    has_published = TREE in receipt.artifacts
     try:
         index = published.index
     except NylError as error:
@@ -84,12 +84,14 @@ def current_tree(
             raise
         return Removed(f"the tree in {_place_of(published)} was not removed because its index is invalid")
     if index is None:
-        return _without_tree(published, receipt, order, started=started) if has_receipt else Removed()
+        if not has_published:
+            return Removed()
+        return _outcome_without_index(published, receipt, order, started=started)
     own = IndexOwner(unit.environment, receipt.uid or "")
     if index.owner == own and index.target == target.name:
         return CurrentTree(target, published, index, receipt)
-    if not has_receipt:
-        return Removed()  # this incarnation published nothing
+    if not has_published:
+        return Removed()
     if index.owner is None and index.target == target.name:
         if source is not None and refused_project(target, published, own, source):
             return _cannot_remove(f"another project has since published the tree in {_place_of(published)}", order)
@@ -110,9 +112,10 @@ def _place_of(published: PublishedFolder) -> str:
     return f"{published.place.prefix or 'the root'} on {published.place}"
 
 
-def _without_tree(
+def _outcome_without_index(
     published: PublishedFolder, receipt: ReceiptFacts, order: TeardownOrder, *, started: bool
 ) -> Failed | Removed:
+    """Decide the teardown's outcome if the index that the unit published was deleted from the branch."""
     former = former_folder(published, receipt)
     indexed = former.index.files if former is not None and former.index is not None else {}
     remaining = sorted(path for path in indexed if published.entries.find(path) is not None)
@@ -133,7 +136,7 @@ def _cannot_remove(problem: str, order: TeardownOrder) -> Failed | Removed:
     if order.allow_incomplete:
         return Removed(f"{problem}; the files were not removed")
     fix = "restore the unit's tree, or pass --allow-incomplete to leave the files on the branch"
-    return Failed(FailureCategory.OWNERSHIP, True, f"{problem}; {fix}")
+    return Failed(FailureCategory.OWNERSHIP, retryable=True, message=f"{problem}; {fix}")
 
 
 def _drift(published: PublishedFolder, own: IndexOwner, receipt: ReceiptFacts) -> str | None:

@@ -26,22 +26,6 @@ def check_cluster(kubectl: ClusterClient, applications: Sequence[TreeApplication
     return problems[0] if problems else "the branch no longer contains the tree's Applications"
 
 
-def _remaining(
-    kubectl: ClusterClient, applications: Collection[str], catalog: TreeApplication | None
-) -> ClusterObservation:
-    """Find which Applications remain: those of `applications` that exist, and those that the catalog manages.
-
-    The catalog also lists those whose earlier removal is stuck, and those that it may still create from an old commit.
-    Raises QueryFailed.
-    """
-    live = kubectl.read(applications, str(catalog or ""))
-    found = live.get(str(catalog))
-    parents = [found] if catalog and found and found.source == catalog.source else []
-    left = sorted({*(live.keys() & applications), *(name for parent in parents for name in parent.children)})
-    watched = (*parents, *(live[name] for name in left if name in live))
-    return ClusterObservation(tuple(left), obstacles=_obstacles(watched), has_catalog=bool(parents))
-
-
 def await_removal(
     kubectl: ClusterClient, applications: Collection[str], catalog: TreeApplication | None, until: float
 ) -> tuple[tuple[str, ...], ClusterObservation]:
@@ -55,14 +39,15 @@ def await_removal(
         try:
             status = _remaining(kubectl, awaited, catalog)
         except QueryFailed as error:
-            if isinstance(error, QueryTooWide) and catalog and awaited:
-                return _without_catalog(kubectl, awaited, catalog, until)
+            if isinstance(error, QueryTooWide) and catalog and awaited:  # The query was forbidden or too large.
+                return _await_without_catalog(kubectl, awaited, catalog, until)
             return tuple(awaited), ClusterObservation(problem=str(error))
         awaited |= dict.fromkeys(status.left)
         if not status.left:
             break
-        if status.has_catalog and not shown:
-            kubectl.refresh([str(catalog)])
+        is_first_poll = not shown
+        if status.has_catalog and is_first_poll:
+            kubectl.refresh([str(catalog)])  # Make Argo CD read the branch now.
         _show_new_lines(kubectl, status, shown)
     return tuple(awaited), status
 
@@ -79,7 +64,7 @@ def await_preview_removal(
             if not is_deleting:
                 application_set.refresh()
             live = application_set.applications(awaited)
-            application_set.stop_obsolete_syncs(live, {})
+            application_set.stop_obsolete_syncs(live, revisions={})
         except QueryFailed as error:
             return tuple(awaited), ClusterObservation(problem=str(error))
         status = ClusterObservation(tuple(sorted(live)), obstacles=_obstacles(live.values()), has_application_set=True)
@@ -89,6 +74,28 @@ def await_preview_removal(
         is_deleting = all(each.metadata.deletion_timestamp for each in live.values())
         _show_new_lines(application_set.kubectl, status, shown)
     return tuple(awaited), status
+
+
+def _remaining(
+    kubectl: ClusterClient, applications: Collection[str], catalog: TreeApplication | None
+) -> ClusterObservation:
+    """Find which Applications remain: those of `applications` that exist, and those that the catalog manages.
+
+    The catalog also lists those whose earlier removal is stuck, and those that it may still create from an old commit.
+    Raises QueryFailed.
+    """
+    live = kubectl.read(applications, str(catalog) if catalog else "")
+    names = set(live.keys() & applications)
+    watched = []
+    live_catalog = live.get(str(catalog))
+    has_catalog = False
+    if catalog and live_catalog and live_catalog.source == catalog.source:
+        has_catalog = True
+        names.update(live_catalog.children)
+        watched.append(live_catalog)
+    left = sorted(names)
+    watched.extend(live[name] for name in left if name in live)
+    return ClusterObservation(tuple(left), obstacles=_obstacles(watched), has_catalog=has_catalog)
 
 
 def _obstacles(applications: Iterable[LiveApplication]) -> tuple[str, ...]:
@@ -103,10 +110,10 @@ def _show_new_lines(kubectl: ClusterClient, status: ClusterObservation, shown: s
             show_progress(kubectl.context, line)
 
 
-def _without_catalog(
+def _await_without_catalog(
     kubectl: ClusterClient, applications: Collection[str], catalog: TreeApplication, until: float
 ) -> tuple[tuple[str, ...], ClusterObservation]:
-    """Continue with a role that may cover only the namespaces of the other Applications."""
+    """Wait without reading the catalog, because kubectl's RBAC role may cover only the other Applications."""
     awaited, status = await_removal(kubectl, applications, None, until)
     if not status.problem:
         kubectl.context.warn(

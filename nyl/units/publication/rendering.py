@@ -75,21 +75,22 @@ def render_unit(
     if policy.strategy is WaitStrategy.DELAY:
         settings = replace(settings, confirming=TreeFiles.rendered(tree).confirming)
     readiness = unmet_requirements(settings, policy)
-    return UnitRendering(tree, _effective(inputs), digest(comparable_inputs(tree.inputs)), readiness)
+    return UnitRendering(tree, _input_values(inputs), digest(comparable_inputs(tree.inputs)), readiness)
 
 
 def render_completion(answers: CompletionCache, source: SourceProject) -> Completion:
     """Complete a spec by rendering its target, and cache the result. Raises NylError."""
-    tree = RecordingTree(source.session.tree)
-    with closing(replace(source.session, tree=tree)) as session:
-        rendering = render_unit(session, answers.spec, lambda: answers.published, _untrusted(answers.spec, source))
-    return answers.keep(rendering.releases, rendering.fingerprint, rendering.readiness, tree.reads)
+    source_files = RecordingTree(source.session.tree)
+    with closing(replace(source.session, tree=source_files)) as session:
+        reuse = _unverified_reuse(answers.spec, source)
+        rendering = render_unit(session, answers.spec, lambda: answers.published, reuse)
+    return answers.keep(rendering.releases, rendering.fingerprint, rendering.readiness, source_files.reads)
 
 
 def render_tree(spec: Mapping[str, Any], source: SourceProject) -> RenderedTree:
     """Render the tree of a resolved spec for a comparison. It must not be published. Raises NylError."""
     target = select_target(source.session.declarations, spec["target"]).target
-    reuse = _untrusted(spec, source)
+    reuse = _unverified_reuse(spec, source)
     return render_unit(source.session, spec, lambda: source.open_publication(target.publication), reuse).tree
 
 
@@ -107,12 +108,12 @@ def teardown_settings(plan: TargetPlan, declarations: Declarations) -> TeardownS
     argocd = effective.argocd
     orphan = ApplicationDeletionPolicy.ORPHAN
     return TeardownSettings(
-        target.name,
-        tuple(sorted(name for name, group in plan.groups.items() if group.deletion_policy is orphan)),
-        catalog_name(target, argocd) is not None,
-        catalog_prunes(target, argocd),
-        effective.argocd_cluster,
-        declarations.clusters[effective.argocd_cluster].context,
+        target=target.name,
+        orphaning=tuple(sorted(name for name, group in plan.groups.items() if group.deletion_policy is orphan)),
+        has_catalog=catalog_name(target, argocd) is not None,
+        prunes=catalog_prunes(target, argocd),
+        argocd_cluster=effective.argocd_cluster,
+        context=declarations.clusters[effective.argocd_cluster].context,
     )
 
 
@@ -129,13 +130,16 @@ def delay_problem(confirming: Sequence[str]) -> str:
     )
 
 
-def _untrusted(spec: Mapping[str, Any], source: SourceProject) -> Reuse:
-    """Allow reuse without a receipt. The execution key is not affected, because it depends only on the sources."""
+def _unverified_reuse(spec: Mapping[str, Any], source: SourceProject) -> Reuse:
+    """Allow unchanged Releases to be copied from the branch, although no receipt proves that the unit published them.
+
+    The copied files cannot affect the execution key, because the key depends only on the sources.
+    """
     publication = declared_target(source.project, spec["target"]).publication
     return Reuse(lambda: source.peek_publication(publication), is_trusted=False)
 
 
-def _effective(inputs: ResolvedInputs) -> Releases:
+def _input_values(inputs: ResolvedInputs) -> Releases:
     return {
         str(address): {name: item.value for name, item in values.items()}
         for address, values in inputs.effective.items()

@@ -21,7 +21,9 @@ from nyl.kubernetes.publication.tree_update import TreeUpdate
 from nyl.units.outcomes import Failed, FailureCategory, Uncertain
 from nyl.units.source_project import SourceProject
 
-NO_PROJECT = Failed(FailureCategory.DRIVER_ERROR, False, "the KubernetesPublication driver requires `context.source`")
+NO_PROJECT = Failed(
+    FailureCategory.DRIVER_ERROR, retryable=False, message="the KubernetesPublication driver requires `context.source`"
+)
 _ATTEMPTS = 10
 _BACKOFF = Backoff(longest=1.0, factor=1.5, jitter=(0.0, 1.0))
 _Outcome = TypeVar("_Outcome")
@@ -32,7 +34,7 @@ _IDENTITY_KEYS = (*_LOCATION_KEYS, "indexDigest")
 
 def retryable_failure(message: str) -> Failed:
     """Return a retryable failure."""
-    return Failed(FailureCategory.EXECUTION, True, message)
+    return Failed(FailureCategory.EXECUTION, retryable=True, message=message)
 
 
 def failure_from_error(error: NylError) -> Failed:
@@ -88,10 +90,14 @@ def published_tree(
         "branch": published.place.branch,
         "pathPrefix": published.place.prefix,
         "commit": commit or published.commit,
-        "indexDigest": index_digest(published) if not update.writes_index else digest_bytes(encode(update.index)),
+        "indexDigest": digest_bytes(encode(update.index)) if update.writes_index else index_digest(published),
     }
-    is_same = commit is None and before is not None and all(before.get(key) == artifact[key] for key in _IDENTITY_KEYS)
-    return {**artifact, "commit": before["commit"]} if is_same and before and "commit" in before else artifact
+    if commit is not None or before is None:
+        return artifact
+    is_same_tree = all(before.get(key) == artifact[key] for key in _IDENTITY_KEYS)
+    if is_same_tree and "commit" in before:
+        return {**artifact, "commit": before["commit"]}
+    return artifact
 
 
 def former_place(artifact: Mapping[str, Any], before: Mapping[str, Any] | None) -> str | None:
@@ -127,23 +133,23 @@ def refused_owner(published: PublishedFolder, own: IndexOwner, source: SourcePro
     owner = index.owner if index else None
     if index is None or owner is None or owner == own:
         return None
-    incarnation = source.incarnation(index)
-    if not incarnation.exists:
+    lookup = source.incarnation(index)  # Look for the owner in its environment's state.
+    if not lookup.exists:
         return None
     tree = f"the tree in {published.place.prefix or 'the root'} on {published.place}"
-    if incarnation.obstacle is not None:
+    if lookup.obstacle is not None:  # The state could not be read. `obstacle` is the error, and `way_out` is its fix.
         message = (
             f"{tree} is owned by a unit of environment {owner.environment}, which may still exist: "
-            f"{incarnation.obstacle}; {incarnation.way_out}"
+            f"{lookup.obstacle}; {lookup.way_out}"
         )
     else:
         message = (
-            f"{tree} is owned by unit {incarnation.environment or owner.environment}/{incarnation.unit}, "
+            f"{tree} is owned by unit {lookup.environment or owner.environment}/{lookup.unit}, "
             "which still exists: tear that unit down, drop it with `nyl state forget`, "
             "or publish another DeploymentTarget"
         )
     # Retrying is safe, and succeeds without an operator once the other unit is deleted.
-    return Failed(FailureCategory.OWNERSHIP, True, message)
+    return Failed(FailureCategory.OWNERSHIP, retryable=True, message=message)
 
 
 def refused_project(
@@ -158,5 +164,6 @@ def refused_project(
         diagnostic = error.diagnostic
         if diagnostic.code is not Code.TREE_FOREIGN:
             raise
-        return Failed(FailureCategory.OWNERSHIP, True, f"{diagnostic.message.rstrip('.')}; {diagnostic.fix}")
+        message = f"{diagnostic.message.rstrip('.')}; {diagnostic.fix}"
+        return Failed(FailureCategory.OWNERSHIP, retryable=True, message=message)
     return None
