@@ -1,7 +1,16 @@
-"""Add a target's `fromUnit` and `fromPromotion` bindings to its unit's spec, before any state is read.
+"""Check a KubernetesPublication unit's spec, and add the references that its DeploymentTarget contains.
 
-The bindings become references in a generated spec field that contains the inputs of the Releases. Disabled groups are
-ignored.
+The unit's spec has only the name of a DeploymentTarget, its "target". The target can bind an input of a Release to a
+value from another unit (`fromUnit`) or another environment (`fromPromotion`):
+
+    releaseInputs:
+      shop/web: {image: {fromUnit: {unit: image, artifact: image, pointer: /reference}}}
+
+Here, `shop` is an ApplicationGroup and `web` is one of its Releases. nyl collects a unit's references from its spec, so
+`expand` first copies these bindings to `spec.releases`. It skips those of disabled groups, and reads no state.
+
+Most errors in Kubernetes resources are reported later, during rendering. This module therefore skips invalid resources,
+and discards the `Problems()` in which their errors are collected.
 """
 
 from collections.abc import Iterator, Mapping
@@ -29,17 +38,17 @@ from nyl.units.completion import Expansion, PushedBranch
 from nyl.units.publication.copies import with_copy
 
 HEALTHY = "healthy"
-"""The attestation that the driver reports."""
+"""The only attestation that a KubernetesPublication can report: Argo CD has rolled out the manifests."""
 RELEASES = "releases"
-"""Contains the target's references before resolution, and all effective values after it."""
+"""The generated spec field. `expand` puts references in it. Once the unit is resolved, it has every input's value."""
 Releases = Mapping[str, Mapping[str, Any]]
-"""Key `<group>/<release>` -> input -> value."""
+"""The content of that field, such as `{"shop/web": {"image": <reference or value>}}`."""
 
 
 def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
-    """Add the target's references to a spec. Raises NYL-TARGET-UNKNOWN, NYL-RESOURCE-INVALID or NYL-PREVIEW-INVALID.
+    """Return the spec with the target's references, and with the claim and the branch that the unit uses.
 
-    Other errors in Kubernetes resources are reported during rendering.
+    Raises NYL-TARGET-UNKNOWN, NYL-RESOURCE-INVALID or NYL-PREVIEW-INVALID.
     """
     document, _ = target_document(project, spec["target"])
     _check_unsupported_fields(spec)
@@ -60,7 +69,7 @@ def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
 
 
 def attests_health(spec: Mapping[str, Any]) -> bool:
-    """Return whether a unit declares `healthy` as an attestation that its driver reports."""
+    """Return whether a unit declares the attestation `healthy` without `from: external`, so that nyl must check it."""
     return HEALTHY in _driver_attestations(spec)
 
 
@@ -79,6 +88,7 @@ def source_paths(project: Project, target: str) -> list[str]:
 
 
 def _check_unsupported_fields(spec: Mapping[str, Any]) -> None:
+    # The schema does not catch every `spec.releases`, because validation skips a field whose value is a reference.
     if RELEASES in spec:
         raise NylError(
             Code.RESOURCE_INVALID,
@@ -116,7 +126,10 @@ def _check_preview_has_context(project: Project, target: str) -> None:
 
 
 def _cluster_without_context(project: Project, target: str) -> str | None:
-    """Return the Cluster of a target's Argo CD if it has no `live.context`, unless the target is invalid."""
+    """Return the name of the Cluster that runs the target's Argo CD, if it sets no kubeconfig context for kubectl.
+
+    Return None if the Cluster sets `live.context`, or if the target is invalid.
+    """
     declarations = collect_declarations(project, Problems())
     try:
         cluster = effective_target(declarations, declared_target(project, target)).argocd_cluster
@@ -134,7 +147,7 @@ def _pushed_branches(project: Project, target: str) -> Iterator[PushedBranch]:
 
 
 def _unit_references(project: Project, target: str) -> tuple[Releases, Mapping[str, str]]:
-    """Return the references by Release and input, and their types by pointer. Skip invalid groups and Releases."""
+    """Return the content of `spec.releases`, and the type that each reference in it must have."""
     declarations = collect_declarations(project, Problems())
     groups = _enabled_groups(declarations, target)
     document, _ = target_document(project, target)

@@ -1,7 +1,13 @@
 """Decide whether Argo CD has rolled out a published tree. Pure.
 
-A tree is healthy when a recent status of each Application shows that the tree is live and healthy at its destination.
-Objects that are kept on purpose do not count.
+A "tree" is the directory of manifests that nyl has pushed to a branch. It has one Argo CD Application per Release, and
+usually a "catalog": the parent Application that creates and prunes these children (the app-of-apps pattern).
+
+`judge_rollout` compares the tree's Applications with those in the cluster. Previews use `judge_preview`, because an
+ApplicationSet creates their Applications. Both return a "finding" for each problem that they see, such as
+"Application argocd/web is Degraded". `_judge` lists the checks that each Application must pass.
+
+An object that was removed from the tree but is kept on purpose, as with `Prune=false`, does not cause a finding.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -20,7 +26,7 @@ _REJECTED_DRY_RUN = "error running server side apply in dryrun mode"
 
 
 class State(IntEnum):
-    """The state of a rollout. That of a tree is the highest among its Applications."""
+    """The state of an Application's rollout, from least to most severe. A tree has the most severe state in it."""
 
     HEALTHY = 0
     BLOCKED = 1
@@ -43,12 +49,12 @@ class State(IntEnum):
 
     @property
     def fails_at_timeout(self) -> bool:
-        """Whether Argo CD has tried to roll out the tree without success. Otherwise the result is pending."""
+        """Whether the attestation fails at a timeout, because Argo CD has tried the rollout. If not, it is pending."""
         return self >= State.PROGRESSING
 
 
 class UnhealthyApplication(Struct, frozen=True):
-    """An Application that is not healthy."""
+    """A finding: why an Application is not healthy. `PodInspector` later adds the problems of its Pods."""
 
     application: str
     state: State
@@ -77,11 +83,11 @@ class Rollout(Struct, frozen=True):
 
 
 class ClusterSnapshot(Struct, frozen=True):
-    """The cluster's Applications, and facts that they do not contain. Each is named `<namespace>/<name>`."""
+    """The cluster's Applications, and additional facts about them, all keyed by `<namespace>/<name>`."""
 
     live: Mapping[str, LiveApplication]
     revisions: Mapping[str, Collection[str]]
-    """The commits at which each Application's directory is the same as in the publication."""
+    """The commits that count as the published tree for an Application, because its directory is identical in them."""
     stale: Collection[str] = ()
     """The Applications whose status is too old."""
 
@@ -93,9 +99,12 @@ def judge_rollout(published: Sequence[TreeApplication], seen: ClusterSnapshot) -
     catalog_findings = _judge_all([each for each in published if each.is_catalog], seen)
     judged = published
     if catalog_findings:
+        # Skip the children that the catalog has yet to create or update. The catalog's finding explains them.
         judged = [each for each in published if each.is_catalog or _is_applied(each, seen.live)]
     child_findings = _judge_all([each for each in judged if not each.is_catalog], seen)
     if child_findings:
+        # With a custom health check and sync waves, the catalog's sync waits for its children. Lower the catalog's
+        # state, so that the children's states decide the result.
         catalog_findings = [
             replace(each, state=State.WAITING) if each.state is State.PROGRESSING else each for each in catalog_findings
         ]
@@ -146,7 +155,7 @@ def _judge_all(
 
 
 def _judge(published: TreeApplication, seen: ClusterSnapshot, fix_if_absent: str = "") -> list[UnhealthyApplication]:
-    """Return why an Application is not healthy."""
+    """Check an Application's existence, status, deletions, last sync and health. Stop at the first check that fails."""
     name = str(published)
     if not _is_applied(published, seen.live):
         problem = f"the cluster has no Application {name} that syncs {published.source} to {published.cluster}"
@@ -233,21 +242,23 @@ def _judge_sync(live: LiveApplication, revisions: Collection[str], *, is_catalog
     automation = live.automation
     last = status.operation_state
     was_synced = live.synced_revision in revisions
-    # An object that outlasts a sync, or that the sync policy never prunes, is kept on purpose. A removed Application
-    # keeps its workloads running, so it counts until a sync with pruning has skipped it.
     never_prunes = automation is not None and "prune" not in automation
 
+    # "Leftovers" are objects that were removed from the tree, and are still in the cluster.
     out_of_sync = [resource for resource in status.resources if resource.status == "OutOfSync"]
     leftovers = [resource for resource in out_of_sync if resource.requires_pruning]
     only_leftovers_differ = bool(leftovers) and leftovers == out_of_sync
+    # A leftover is kept on purpose if it has survived a sync, or if the sync policy never prunes.
     accepts_leftovers = was_synced or never_prunes
     if is_catalog:
+        # A leftover Application keeps its workloads running. Accept it only after a sync with pruning has skipped it.
         accepts_leftovers = was_synced and last.operation.sync.prune
 
     prune_option = " --prune" if leftovers and not accepts_leftovers else ""
     fix = f"sync it manually with `argocd app sync {live}{prune_option}`"
     if status.sync.status == "Synced" or (only_leftovers_differ and accepts_leftovers):
         if last.has_failed and not was_synced:
+            # Argo CD does not compare hooks, so publishing a correction to a failed hook starts no sync.
             summary = "failed to sync an older tree, and Argo CD will not start another sync"
             return _finding(live, State.BLOCKED, summary, fix=fix)
         return None
@@ -257,6 +268,7 @@ def _judge_sync(live: LiveApplication, revisions: Collection[str], *, is_catalog
     names = enumerated(out_of_sync, _MAX_LISTED)
     if automation is None:
         return _finding(live, State.BLOCKED, "is OutOfSync and has no automated sync", names, fix)
+    # An automated sync prunes all of an Application's objects only with `allowEmpty`.
     needs_allow_empty = len(leftovers) == len(status.resources) and "allowEmpty" not in automation
     if only_leftovers_differ and (never_prunes or needs_allow_empty):
         return _finding(live, State.BLOCKED, "does not prune these objects automatically", names, fix)
@@ -267,7 +279,7 @@ def _judge_sync(live: LiveApplication, revisions: Collection[str], *, is_catalog
 
 
 def _judge_health(live: LiveApplication) -> UnhealthyApplication | None:
-    """Require healthy objects. Argo CD 3 reports only the Application's health by default."""
+    """Require healthy objects. By default, Argo CD 3 omits each object's health, so all of them become suspects."""
     health = live.status.health
     objects = [each for each in live.status.resources if not each.hook]
     unhealthy = [each for each in objects if each.health and each.health.status != "Healthy"]
@@ -294,7 +306,7 @@ def _judge_unwanted_deletion(live: LiveApplication) -> UnhealthyApplication:
     summary = "is published, but is still being deleted"
     if not any(deletion_obstacles(live)):
         return _finding(live, State.WAITING, summary)
-    # Confirming the deletion would also delete the volumes of a Release that is declared.
+    # Do not suggest confirming the deletion. That would also delete the volumes of a Release that is still wanted.
     command = orphaning_command(live.metadata.namespace, live.metadata.name)
     fix = f"delete only the Application and keep its objects with `{command}`"
     return _finding(live, State.BLOCKED, summary, fix=fix)

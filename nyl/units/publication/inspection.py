@@ -1,4 +1,12 @@
-"""Read workloads and Pods from a target's cluster, for the causes and crash loops that Argo CD does not report."""
+"""Read workloads and Pods from the destination cluster, for the causes and crash loops that Argo CD does not report.
+
+A "finding" is an Application's problem, such as "Application argocd/web is Degraded", and its `suspects` are the
+objects that may be the cause. `PodInspector` reads their Pods, and adds a cause such as "container web exited with
+code 1". It also checks the Applications that Argo CD reports as healthy, because a crash loop can appear Healthy.
+
+While waiting for a rollout, call `explain_early` to show progress. Call `explain` for the result. Afterwards,
+`failed_query` and `missing_access` report whether the inspection was incomplete.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -30,18 +38,21 @@ _PODS, _REPLICA_SETS, _EVENTS = "pods", "replicasets.apps", "events"
 
 
 class PodInspector:
-    """Adds to Argo CD's verdict. If a query fails, as one can at the unit's timeout, its previous result is used."""
+    """Inspects one rollout repeatedly. If a query fails, as at the unit's timeout, its previous result is used."""
 
     def __init__(self, destination: ClusterClient, clock: Clock) -> None:
         self._destination = destination
         self._clock = clock
         self._objects: dict[Resource, Mapping[str, Any]] = {}
+        """The suspects as kubectl last returned them."""
         self._listed: dict[tuple[str, str], Sequence[Mapping[str, Any]]] = {}
+        """The last result of each listing, by namespace and resource type, such as `("shop", "pods")`."""
         self._denied: set[tuple[str, str]] = set()
+        """The listings that were forbidden or too large. They are not tried again."""
         self._requested_workloads: set[Resource] = set()
         self._failed_hooks: dict[Resource, PodProblem] = {}
         self._failure: QueryFailed | None = None
-        """The latest explanation's failed query. The rest are skipped, because each can take minutes."""
+        """The query that failed in the latest `explain`. Further queries are skipped, because each can take minutes."""
 
     def explain(self, rollout: Rollout, healthy: Iterable[LiveApplication] = ()) -> Rollout:
         """Add causes to the findings, and a finding for each of the `healthy` Applications whose containers crash."""
@@ -55,13 +66,13 @@ class PodInspector:
         return replace(rollout, findings=tuple(sorted(findings, key=lambda finding: -finding.state)))
 
     def explain_early(self, rollout: Rollout) -> Rollout:
-        """Explain the findings whose Pods can be listed. A wait repeats this, so it does not repeat a failed query."""
+        """Explain only the findings whose Pods can be listed. After a failed query, skip this and return none."""
         if self._failure:
             return Rollout()
         return self.explain(Rollout(tuple(filter(self._may_list_pods, rollout.findings))))
 
     def missing_access(self) -> Obstacle | None:
-        """Return why a crash loop may have gone unnoticed, if the role could not read Pods or their owners."""
+        """Return why a crash loop may have gone unnoticed, if kubectl's RBAC role could not read Pods or workloads."""
         denied = {namespace for namespace, resource in self._denied if resource != _EVENTS}
         unread = {each.namespace for each in self._requested_workloads - self._objects.keys()}
         namespaces = sorted(denied | unread)
@@ -70,7 +81,7 @@ class PodInspector:
         return Obstacle(_UNCHECKED, _grant(namespaces[0]))
 
     def failed_query(self) -> Obstacle | None:
-        """Return kubectl's error if the latest explanation could not read the Pods."""
+        """Return kubectl's error if the latest `explain` could not read the Pods."""
         # A Cluster without `live.context` has opted out of the inspection.
         if self._failure is None or self._destination.cluster is None:
             return None
@@ -89,6 +100,7 @@ class PodInspector:
         workloads = {str(application): _long_running_workloads(application) for application in healthy}
         namespaces = sorted({each.namespace for resources in workloads.values() for each in resources})
         for namespace in namespaces:
+            # Stop at the first failure. A role without access would otherwise log an error for every namespace.
             if not self._try_list(namespace, _PODS):
                 break
         crashing = set(filter(self._has_crashing_pod, namespaces))
@@ -107,6 +119,7 @@ class PodInspector:
         has_cause = bool(finding.command)  # Only a Pod's problem sets the command.
         if has_cause or not finding.suspects:
             return finding
+        # Read the objects whose health Argo CD did not report, and the workloads, which lead to the Pods.
         wanted = [each for each in candidates(finding.suspects) if each.health is None or runs_pods(each)]
         if not self._failure:
             self._objects |= self._destination.read_resources(wanted)

@@ -1,4 +1,11 @@
-"""Read and refresh Argo CD's Applications with kubectl. Applications are named `<namespace>/<name>`."""
+"""Read and refresh Argo CD's Applications with kubectl, and read the objects that they deploy.
+
+Applications are named `<namespace>/<name>`, such as `argocd/web`. To watch a rollout, create a `ClusterClient` for the
+context from `argocd_context`, and call its `read` in a loop over `polls`.
+
+"The role" is the RBAC role of that kubeconfig context. It may have few permissions, so the client falls back to
+narrower queries when one is forbidden, and continues without refreshes if it cannot request them.
+"""
 
 import json
 import select
@@ -26,7 +33,7 @@ _APPLICATIONS = "applications.v1alpha1.argoproj.io"
 _APPLICATION_SETS = "applicationsets.v1alpha1.argoproj.io"
 _SET_REFRESH = "argocd.argoproj.io/application-set-refresh"
 _BATCH_SIZE = 50
-"""All names must fit on kubectl's command line."""
+"""The most names to pass in one call, so that they fit on the command line."""
 _FIRST_PAUSE_SECONDS = 0.5
 _LONGEST_PAUSE_SECONDS = 5.0
 _PAUSE_FACTOR = 1.3
@@ -36,7 +43,7 @@ _ACCESS_FIX = (
 
 
 class QueryFailed(TracedError):
-    """kubectl did not return the Applications. The message is a clause."""
+    """A kubectl call failed. The message is a clause that callers put in their own sentence."""
 
     def __init__(self, problem: str, fix: str = _ACCESS_FIX) -> None:
         super().__init__(problem)
@@ -56,7 +63,7 @@ class _Scope(IntEnum):
 
 
 class ClusterClient:
-    """A client for the cluster that runs Argo CD, or for a destination. `cluster` is its kubeconfig context."""
+    """Runs kubectl with the kubeconfig context `cluster`. If that is None, every query fails."""
 
     def __init__(self, context: ExecutionContext, cluster: str | None) -> None:
         self.context = context
@@ -67,7 +74,8 @@ class ClusterClient:
     def read(self, names: Collection[str], catalog: str = "") -> dict[str, LiveApplication]:
         """Return the Applications that exist among `names`, `catalog` and its children. Raises QueryFailed.
 
-        This takes one request if the role may list them. Otherwise it takes one per namespace or Application.
+        `catalog` is the parent Application of an app of apps, or "" if there is none. This takes one request if the
+        role may list Applications in all namespaces. Otherwise it takes one per namespace or per Application.
         """
         wanted = {*names, catalog} - {""}
         objects = self._read_applications(wanted)
@@ -76,6 +84,7 @@ class ClusterClient:
         if self._scope is not _Scope.APPLICATION:  # The query has returned whole namespaces, with the children in them.
             listed_namespaces = _by_namespace(wanted).keys()
             unread = {name for name in unread if name.partition("/")[0] not in listed_namespaces}
+        # A child that is no longer published can be in a namespace that the role is not required to cover.
         with suppress(QueryTooWide):
             objects |= self._read_applications(unread)
         return {name: _to_application(name, objects[name]) for name in sorted(wanted | children) if name in objects}
@@ -120,6 +129,7 @@ class ClusterClient:
         ]
         metadata = application.metadata
         address = (f"--namespace={metadata.namespace}", f"{_APPLICATIONS}/{metadata.name}")
+        # Ignore a failure. The next poll tries again, or reports that the sync is still running.
         self._kubectl("patch", *address, "--type=json", f"--patch={json.dumps(patch)}")
 
     def refresh_interval(self, namespace: str) -> timedelta | None:
@@ -131,7 +141,7 @@ class ClusterClient:
             return None
 
     def read_resources(self, resources: Sequence[Resource]) -> dict[Resource, Mapping[str, Any]]:
-        """Return those of an Application's objects that exist and that the role may read."""
+        """Return those of an Application's objects that can be read, up to `_BATCH_SIZE` per namespace."""
         found: dict[Resource, Mapping[str, Any]] = {}
         for namespace in dict.fromkeys(each.namespace for each in resources):
             wanted = {(each.kind, each.name): each for each in resources if each.namespace == namespace}
@@ -219,6 +229,7 @@ def _duration(text: str) -> timedelta:
 
 
 def _by_namespace(names: Collection[str]) -> dict[str, list[str]]:
+    """Group Applications by namespace, as kubectl's `<resource type>/<name>` arguments."""
     resources: dict[str, list[str]] = {}
     for application in sorted(names):
         namespace, _, name = application.partition("/")
@@ -260,7 +271,7 @@ def _parse_applications(outputs: Sequence[bytes]) -> dict[str, Any]:
 
 
 def _items(output: bytes) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """Parse kubectl's output, which is empty, one object or a list. Raises ValueError."""
+    """Yield `<namespace>/<name>` and each object from an empty output, one object or a list. Raises ValueError."""
     if not output.strip():
         return
     document = json.loads(output)

@@ -1,4 +1,13 @@
-"""An Argo CD Application as the cluster reports it, and the obstacles that only a person can remove. Pure."""
+"""Model an Argo CD Application as the cluster reports it, and find what blocks its deletions. Pure.
+
+`LiveApplication` is decoded from `kubectl get application --output=json`. The classes before it mirror the parts of
+that JSON that nyl reads. Two Argo CD activities write to an Application's status:
+
+* A comparison (or refresh) compares Git with the cluster, and sets `status.sync` and `status.reconciledAt`.
+* A sync (or operation) applies the manifests, and sets `status.operationState`.
+
+`deletion_obstacles` reports deletions that need a person, such as one that waits for a confirmation.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -33,7 +42,7 @@ _UNREACHABLE = re.compile(
 
 
 class Fields(Struct, frozen=True, rename="camel"):
-    """The part of a Kubernetes object that nyl reads."""
+    """The base class for parts of Kubernetes objects. It reads `deletionTimestamp` into `deletion_timestamp`."""
 
 
 class _Metadata(Fields, frozen=True):
@@ -49,7 +58,7 @@ class _Health(Fields, frozen=True):
 
 
 class Resource(Fields, frozen=True):
-    """An object that an Application manages."""
+    """An object that an Application manages, from `status.resources`."""
 
     group: str = ""
     kind: str = ""
@@ -59,6 +68,7 @@ class Resource(Fields, frozen=True):
     health: _Health | None = None
     hook: bool = False
     requires_pruning: bool = False
+    """Whether the object was removed from Git, and is still in the cluster."""
     requires_deletion_confirmation: bool = False
 
     def __str__(self) -> str:
@@ -66,7 +76,7 @@ class Resource(Fields, frozen=True):
 
     @property
     def address(self) -> str:
-        """Its name for kubectl, such as `deployment.apps/web`."""
+        """The object's name for kubectl, such as `deployment.apps/web`."""
         return f"{self.kind.lower()}.{self.group}".removesuffix(".") + f"/{self.name}"
 
 
@@ -82,12 +92,15 @@ class _Sync(Fields, frozen=True):
 
 
 class _Task(Fields, frozen=True):
+    """The result of one object or hook in a sync."""
+
     group: str = ""
     kind: str = ""
     namespace: str = ""
     name: str = ""
     status: str = ""
     hook_phase: str = ""
+    """`Running`, `Succeeded`, `Failed` and so on. Despite its name, Argo CD also sets it for ordinary objects."""
     message: str = ""
 
     @property
@@ -97,7 +110,7 @@ class _Task(Fields, frozen=True):
 
 
 class _SyncRun(Fields, frozen=True):
-    """A sync as it was requested, as it ran, or as the history lists it."""
+    """The fields of `operation.sync`, `syncResult` and an entry of `status.history`. Each sets only some of them."""
 
     revision: str = ""
     prune: bool = False
@@ -109,6 +122,8 @@ class _Request(Fields, frozen=True):
 
 
 class _Operation(Fields, frozen=True):
+    """The running or most recent sync."""
+
     phase: str = ""
     message: str = ""
     started_at: datetime | None = None
@@ -134,14 +149,14 @@ class _Operation(Fields, frozen=True):
 
     @property
     def unfinished(self) -> tuple[Resource, ...]:
-        """The applied objects and hooks that it waits for, or that have failed."""
+        """The objects and hooks that the sync has applied, and that it still waits for or that have failed since."""
         tasks = (task for task in self.sync_result.resources if task.hook_phase in ("Running", "Failed"))
         applied = (task for task in tasks if not task.was_rejected)
         return tuple(Resource(task.group, task.kind, task.namespace, task.name) for task in applied)
 
     @property
     def details(self) -> str:
-        """Its message, and the objects that failed. The message does not name a failed hook."""
+        """The sync's message, followed by the objects that failed. The message itself does not name a failed hook."""
         failed = []
         for task in self.sync_result.resources:
             if task.hook_phase in ("Failed", "Error") or task.was_rejected:
@@ -161,7 +176,7 @@ class _Status(Fields, frozen=True):
 
 
 class Obstacle(Struct, frozen=True):
-    """The reason that Argo CD has not finished, as a clause, and its fix."""
+    """Why Argo CD has not finished, such as "Application argocd/web is Degraded", and what the user can do."""
 
     problem: str
     fix: str = ""
@@ -173,6 +188,7 @@ class LiveApplication(Fields, frozen=True):
     metadata: _Metadata
     spec: Mapping[str, Any] = {}
     operation: Mapping[str, Any] | None = None
+    """Set while a sync is requested or running."""
     status: _Status = _Status()
 
     def __str__(self) -> str:
@@ -180,24 +196,24 @@ class LiveApplication(Fields, frozen=True):
 
     @property
     def source(self) -> ApplicationSource:
-        """The source in its spec."""
+        """The repository, branch and path in `spec.source`."""
         return application_source({"spec": self.spec})
 
     @property
     def is_compared(self) -> bool:
-        """Whether its status describes the source and the `ignoreDifferences` in its spec."""
+        """Whether the last comparison used the present `spec.source` and `spec.ignoreDifferences`."""
         compared = self.status.sync.compared_to
         is_same_source = application_source({"spec": compared}) == self.source
         return is_same_source and _ignore_rules(compared) == _ignore_rules(self.spec)
 
     @property
     def destination(self) -> frozenset[str]:
-        """The server and the name of the cluster in its spec."""
+        """The names by which `spec.destination` refers to its cluster: a server URL, a cluster name, or both."""
         return _cluster_names(self.spec)
 
     @property
     def compared_destination(self) -> frozenset[str]:
-        """The server and the name of the cluster that its status describes."""
+        """Like `destination`, for the cluster that the last comparison used."""
         return _cluster_names(self.status.sync.compared_to)
 
     @property
@@ -219,12 +235,12 @@ class LiveApplication(Fields, frozen=True):
 
     @property
     def automation(self) -> frozenset[str] | None:
-        """The enabled settings of its automated sync, or None if it is synced manually."""
+        """The enabled settings of the automated sync, such as `prune`, or None if syncs are manual."""
         return automated_sync({"spec": self.spec})
 
     @property
     def is_syncing(self) -> bool:
-        """Whether an operation is in progress, or finished after the status was computed."""
+        """Whether a sync is in progress, or finished so recently that no comparison has followed."""
         if self.operation is not None:
             return True
         finished = self.status.operation_state.finished_at
@@ -242,13 +258,13 @@ class LiveApplication(Fields, frozen=True):
 
     @property
     def commits(self) -> frozenset[str]:
-        """The commits that it last compared, tried to sync and synced."""
+        """The commits of the last comparison, the last attempted sync and the last successful sync."""
         revisions = (self.status.sync.revision, self.status.operation_state.revision, self.synced_revision)
         return frozenset(filter(is_commit, revisions))
 
     @property
     def children(self) -> tuple[str, ...]:
-        """The other Applications that it manages, including those that it has yet to create or prune."""
+        """The Applications that this one manages (app of apps), including those that it has yet to create or prune."""
         resources = (
             each for each in self.status.resources if (each.group, each.kind) == ("argoproj.io", "Application")
         )
@@ -304,14 +320,15 @@ def _confirmation_problem(application: LiveApplication, resources: list[Resource
 
 
 def _awaits_pruning_confirmation(application: LiveApplication) -> bool:
-    # Only the message shows this: `requiresDeletionConfirmation` is also set by `Delete=confirm`, which allows pruning.
+    # Only the sync's message shows this wait. An object's `requiresDeletionConfirmation` does not, because the sync
+    # option `Delete=confirm` sets it too, and that option allows pruning without a confirmation.
     last = application.status.operation_state
     is_waiting = last.phase == "Running" and "pruning confirmation" in last.message
     return is_waiting and not _is_confirmed(application, last.started_at)
 
 
 def _is_confirmed(application: LiveApplication, since: datetime | None) -> bool:
-    """Argo CD ignores a confirmation that is invalid or older than the deletion."""
+    """Return whether a person has confirmed after `since`. Argo CD ignores an older or invalid confirmation."""
     try:
         approved = datetime.fromisoformat(application.metadata.annotations.get(_APPROVED, ""))
     except ValueError:

@@ -1,7 +1,13 @@
 """Find out why a workload's Pods do not run, and recognize a crash loop. Pure.
 
-A container's output can contain secrets. It also appears in termination messages, in the events of probes and
-lifecycle hooks, and in the runtime's errors, so only the phrases in `_HARMLESS` are quoted from those.
+`pod_problem` finds the Pods of one workload and describes a problem, such as "container web exited with code 1;
+4 restarts". `may_be_crash_looping` checks a single Pod, without its owner or events.
+
+A "service" here is a Deployment, StatefulSet or DaemonSet, whose containers should keep running. It is not a Kubernetes
+Service. A "task" is a Job or a standalone Pod, whose containers are expected to exit.
+
+A container's output can contain secrets. That output also appears in termination messages, in the events of probes and
+lifecycle hooks, and in the runtime's errors. From those texts, only the phrases in `_SAFE_TO_QUOTE` are reported.
 """
 
 import re
@@ -18,7 +24,7 @@ from nyl.units.publication.live import Fields, Resource, one_line
 STABLE_AFTER = timedelta(minutes=1)
 """The time that a container must run after a crash to count as recovered."""
 _SHORT_RUN = timedelta(minutes=10)
-"""After a longer run, kubelet also resets the container's back-off."""
+"""Only a crash within this time suggests a loop. kubelet uses the same limit to reset a container's back-off."""
 _RESTARTS_OF_A_LOOP = 3
 _EXIT_CODES_OF_A_STOP = (0, 137, 143)
 """The exit codes after a graceful shutdown, SIGKILL and SIGTERM."""
@@ -165,12 +171,16 @@ class NamespaceListing(Struct, frozen=True):
 
 
 class PodProblem(Struct, frozen=True):
-    """A problem as a clause, and the arguments of the kubectl command that shows more, if there is one."""
+    """Why a Pod does not run."""
 
     text: str
     arguments: str = ""
+    """The arguments of a kubectl command that shows more, such as `logs web-0 -c web`."""
     state: State = State.HEALTHY
-    """The best state that the rollout can have: DEGRADED in a crash loop, and PROGRESSING while that is undecided."""
+    """DEGRADED for a crash loop, and PROGRESSING for a crash that may become one.
+
+    Other problems have HEALTHY, which means that they only explain the state that Argo CD reports.
+    """
 
 
 def runs_pods(resource: Resource) -> bool:
@@ -199,7 +209,8 @@ def pod_problem(resource: Resource, workload: Workload, listing: NamespaceListin
         return blocker or _creation_problem(resource, workload, pods, listing.events)
     if is_service(resource) and not resource.requires_pruning:
         return max(problems, key=lambda problem: problem.state)
-    # A task's own limit decides when it has failed too often, and an object that is kept on purpose does not count.
+    # Report the newest Pod's problem without a state. A task has its own limit for failures, such as `backoffLimit`,
+    # and a service that was removed from Git and is kept on purpose must not fail the rollout.
     return PodProblem(problems[0].text, problems[0].arguments)
 
 
@@ -214,7 +225,7 @@ def _current_pods(workload: Workload, listing: NamespaceListing) -> list[Workloa
 
 
 def _is_active(pod: Workload) -> bool:
-    """An evicted Pod has the phase Failed, and remains until it is garbage-collected."""
+    """Exclude terminating and finished Pods. An evicted Pod remains as Failed until it is garbage-collected."""
     return pod.metadata.deletion_timestamp is None and pod.status.phase not in ("Failed", "Succeeded")
 
 
@@ -239,7 +250,7 @@ def _blocking_pod(resource: Resource, service: Workload, listing: NamespaceListi
         is_outdated = pod.is_owned_by(service) and not _has_current_revision(pod, service, listing)
         if is_outdated and not pod.condition("Ready") and any(_problems(pod, listing.events, now)):
             delete = f"kubectl -n {resource.namespace} delete pod {pod.metadata.name}"
-            # It may only be slow to start, as during a database's recovery.
+            # The advice is conditional, because the Pod may only be slow to start, as during a database's recovery.
             text = f"the update waits for an older Pod that is not ready; run `{delete}` if it cannot recover"
             return PodProblem(text, _describe_command(pod))
     return None
@@ -252,7 +263,8 @@ def _creation_problem(
     describe = f"describe {resource.address}"
     if condition := workload.condition("ReplicaFailure"):
         return PodProblem(one_line(condition.message), describe)
-    # An event outlasts its cause by an hour, and a StatefulSet creates no Pod while the previous one is starting.
+    # An event remains for an hour after its cause is fixed, so use it only if a Pod is still missing. While another Pod
+    # is starting, a missing Pod is normal, because a StatefulSet creates its Pods one at a time.
     is_missing = len(pods) < workload.wanted_pods and all(pod.condition("Ready") for pod in pods)
     if is_missing and (event := _latest_event(events, workload, "FailedCreate")):
         return PodProblem(one_line(event.message), describe)
@@ -274,6 +286,7 @@ def _container_problems(pod: Workload, events: Sequence[WarningEvent], now: date
     initializing = [each for each in status.init_container_statuses if not (each.ready and each.state.terminated)]
     for noun, containers in (("init container", initializing), ("container", status.container_statuses)):
         for container in containers:
+            # An event's field path looks like `spec.containers{web}`.
             own_events = [each for each in events if each.involved_object.field_path.endswith(f"{{{container.name}}}")]
             if problem := _container_problem(pod, container, own_events, now):
                 yield replace(problem, text=f"{noun} {container.name} {problem.text}")
@@ -282,7 +295,10 @@ def _container_problems(pod: Workload, events: Sequence[WarningEvent], now: date
 def _container_problem(
     pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime
 ) -> PodProblem | None:
-    """Return a problem whose text is a predicate. `events` are those of containers with the same name."""
+    """Return a problem such as "cannot start: …", to which the caller prepends the container's name.
+
+    `events` are those of all containers with this name, including the containers of other Pods.
+    """
     if container.is_being_created:
         return None
     state = container.state
@@ -303,7 +319,7 @@ def _container_problem(
 def _crash(pod: Workload, container: _Container, events: Sequence[WarningEvent], now: datetime) -> PodProblem | None:
     """Describe the container's latest exit, unless it was a task's success or the container has recovered.
 
-    A crashed container can be reported as terminated for most of its back-off, and never as CrashLoopBackOff.
+    Looking for CrashLoopBackOff is not enough, because kubelet can report `terminated` for most of the back-off.
     """
     running = container.state.running
     if running and now - (running.started_at or _NEVER) >= STABLE_AFTER:
@@ -332,6 +348,8 @@ def _exit_problem(
         return PodProblem(
             f"cannot start its command{_safe_excerpt(last.message)}{restarts}", _describe_command(pod), state
         )
+    # kubelet throttles a Pod's events after a few restarts. If the container was stopped, as kubelet does after a
+    # failed probe, the probe's event from an earlier run therefore counts too.
     since = None if last.exit_code in _EXIT_CODES_OF_A_STOP else last.started_at
     probe = _failed_probe(pod, events, _RESTARTING_PROBES, since)
     if last.was_complete and not probe:
@@ -353,7 +371,10 @@ def _state_after_crash(runs: Sequence[_StateDetails], container: _Container) -> 
 def _failed_probe(
     pod: Workload, events: Sequence[WarningEvent], probes: tuple[str, ...], since: datetime | None
 ) -> str:
-    """Name the one of these probes that failed last, or return ''."""
+    """Name the probe among `probes` that failed last, such as "its liveness probe". Return '' if none failed.
+
+    Failures before `since` are ignored.
+    """
     event = _latest_event([each for each in events if each.message.startswith(probes)], pod, "Unhealthy")
     if event is None or (event.last_timestamp or _NEVER) < (since or _NEVER):
         return ""

@@ -1,6 +1,15 @@
-"""Plan, publish and verify a unit's tree by rendering it and comparing it with the branch.
+"""Plan, publish and verify a KubernetesPublication unit, which pushes manifests to a branch for Argo CD.
 
-If the branch moves during a publication, every step that depends on it is repeated on the new head.
+The unit renders a DeploymentTarget into a "tree": a directory of manifests. The tree's "index" is a file that lists the
+other files with their digests, and records the unit that owns them. The driver calls these functions:
+
+* `plan` renders the tree, and describes how it differs from the branch.
+* `execute` does the same, checks that the change may be made, and pushes it. If another writer pushes first, it starts
+  again from the branch's new head. If the unit declares the attestation `healthy`, it then waits for Argo CD.
+* `verify` checks the published tree for drift, and `recheck` repeats only the wait for Argo CD.
+
+A target's "neighbours" are the other targets that share its cluster or its Argo CD. A change is checked against them,
+so that it does not delete or take over their objects.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -82,12 +91,13 @@ class _Change(Struct, frozen=True):
 
     rendering: UnitRendering
     branch: PublishedFolder
+    """The tree's directory at the branch's head."""
     update: TreeUpdate
     warnings: Sequence[Diagnostic]
 
 
 def execute(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
-    """Publish a unit's tree. Failures have no effect; a push that may have succeeded yields Uncertain."""
+    """Publish a unit's tree. The outcome is Uncertain if it is unknown whether the push succeeded."""
     outcome = _run_with_timeout(unit, context, lambda publication: publication.execute())
     if isinstance(outcome, Succeeded) and context.source is not None and attests_health(unit.spec):
         from nyl.units.publication.rollout import await_rollout
@@ -107,11 +117,12 @@ def plan(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -
 def planned_change(
     environment: str, tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff] = ()
 ) -> Planned:
-    """Describe an update by a summary and its `diffs`. The digest covers the files but not their owner."""
+    """Return a plan with a summary and the `diffs`. Its change digest covers the files, but not the index's owner."""
     changes = update.changes
     facts = {
         **destination_facts(environment, tree.target),
         "written": {path: tree.files[path].sha256 for path in changes.written},
+        # The objects in `update.kept` are removed too. Their files stay only until their delete hooks have run.
         "removed": [*changes.removed, *update.kept],
     }
     summary = "" if update.is_empty else "\n".join([*_plan_lines(tree, update, diffs), ""])
@@ -120,7 +131,7 @@ def planned_change(
     texts = [summary, *(diff.text for diff in diffs)]
     kinds = [SectionKind.SUMMARY, *(diff.section for diff in diffs)]
     files = [None, *(diff.file for diff in diffs)]
-    # A blank line separates each text from the next.
+    # A blank line separates each text from the next. A section records how many lines of the joined text it covers.
     texts = [f"{text}\n" for text in texts[:-1]] + texts[-1:]
     sections = (PlanSection(kind, text.count("\n"), file) for kind, text, file in zip(kinds, texts, files, strict=True))
     return Planned("".join(texts), digest(facts), sections=tuple(sections))
@@ -139,14 +150,14 @@ def destination_facts(environment: str, target: DeploymentTarget) -> dict[str, o
 
 
 def list_changes(sign: str, paths: Sequence[str]) -> Iterator[str]:
-    """Yield one indented plan line per path, truncating long lists."""
+    """Yield one indented plan line per path, such as `  + web.yaml`, truncating long lists."""
     yield from (f"  {sign} {path}" for path in paths[:_MAX_LISTED])
     if len(paths) > _MAX_LISTED:
         yield f"  {sign} … and {len(paths) - _MAX_LISTED} more"
 
 
 def report_warnings(context: ExecutionContext, warnings: Iterable[Diagnostic]) -> None:
-    """Report warnings with their own codes, which `context.warn` would replace."""
+    """Report warnings with secrets masked. Bypass `context.warn` if possible, because it replaces their codes."""
     for warning in warnings:
         if isinstance(context, UnitContext):
             message = context.masker.mask(warning.message)
@@ -157,7 +168,7 @@ def report_warnings(context: ExecutionContext, warnings: Iterable[Diagnostic]) -
 
 
 def verify(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
-    """Report drift or, if there is none, the health that the unit attests."""
+    """Check the published tree for drift. If it has none and the unit declares `healthy`, check the rollout too."""
     from nyl.units.publication.published_tree import read_tree
 
     source = context.source
@@ -208,6 +219,8 @@ def _run_with_timeout(
 
 
 class _Publication:
+    """One plan or execution of a unit. It keeps the rendered tree between attempts to push."""
+
     def __init__(
         self,
         unit: ResolvedUnit,
@@ -249,15 +262,14 @@ class _Publication:
         return replace(planned, destructions=destructions(resources), resources=resources, values=values)
 
     def _attempt(self) -> Outcome:
-        """Publish once. Raises NYL-PUBLISH-OUTPACED if the branch moves.
-
-        Units in this run that share the branch take turns instead of racing.
-        """
+        """Try to publish once. Raises NYL-PUBLISH-OUTPACED if another writer pushes first."""
         if not self._reads_inputs_from_branch:
+            # The tree does not depend on the branch, so render it before taking the lock. `_render` keeps the result.
             publication = self._target.publication
             reuse = _reusable_tree(self._context.receipt, lambda: self._source.peek_publication(publication))
             self._render(lambda: self._source.open_publication(publication), reuse)
         neighbours = neighbours_of(self._source, self._target.name)
+        # Lock the target's and the neighbours' branches, so that the units of this run take turns instead of racing.
         with taking_turns(self._source, self._target, neighbours):
             return self._attempt_locked(neighbours)
 
@@ -270,8 +282,10 @@ class _Publication:
         tree = change.rendering.tree
         update = change.update
         report_warnings(self._context, change.warnings)
+        # If the plan needs an approval or fails another check, `confirm` returns the outcome with which to stop.
         if stopped := context.confirm(lambda: self._describe(change)):
             return stopped
+        # Manual edits on the branch are an error, unless this run repairs drift or was forced. Both set `drifted`.
         update.check(force=receipt.drifted)
         self._raise_if_stopped()
         commit = publish(tree, update, change.branch, self._source.committer(), self._may_continue)
@@ -284,7 +298,7 @@ class _Publication:
     def _warn_if_moved(self, change: _Change, artifact: Mapping[str, Any], before: Mapping[str, Any] | None) -> None:
         """Warn if the new `tree` artifact has another location than the previous one, `before`."""
         former = former_place(artifact, before)
-        # If the previous index is here too, only the repository's URL has changed.
+        # If the new location already had the previous index, the tree has not moved. Only the repository's URL is new.
         if former is not None and before and before.get("indexDigest") != index_digest(change.branch):
             message = f"The tree is now published to {change.update.place}. The previous tree remains in {former}."
             self._context.warn(message, "delete the previous tree from its branch when it is no longer deployed")
@@ -324,7 +338,7 @@ class _Publication:
         return any(publication_bindings(self._target))
 
     def _render(self, open_branch: Callable[[], PublishedFolder], reuse: Reuse | None) -> UnitRendering:
-        """Render the tree. A retry renders again only if bindings read from the branch."""
+        """Render the tree once, or on every call if its inputs come from the branch, which may have moved."""
         if self._rendering is None or self._reads_inputs_from_branch:
             self._rendering = render_unit(self._session, self._unit.spec, open_branch, reuse)
         return self._rendering
@@ -380,6 +394,7 @@ def _fix_for_unit(unit: ResolvedUnit, diagnostic: Diagnostic) -> str:
 
 def _plan_lines(tree: RenderedTree, update: TreeUpdate, diffs: Sequence[ManifestDiff]) -> Iterator[str]:
     changes = update.changes
+    # A ConfigMap or Secret that only gets a new hash in its name counts as changed, instead of added and removed.
     renamed = {diff.path: diff.previous_path for diff in diffs if diff.previous_path}
     added = [path for path in changes.added if path not in renamed]
     changed = sorted({*changes.changed, *renamed})

@@ -1,4 +1,9 @@
-"""Read a unit's tree from its branch, to check it for drift or to tear it down."""
+"""Read a unit's tree from its branch, to check it for drift (`read_tree`) or to tear it down (`current_tree`).
+
+A "tree" is the directory of manifests that a KubernetesPublication unit has pushed. Its "index" is a file that lists
+the other files with their digests, and records the DeploymentTarget and the unit that own them. The branch may have
+changed since the unit's receipt: a person can edit or delete files, and another unit can take over the directory.
+"""
 
 from collections.abc import Mapping
 from functools import cached_property
@@ -45,7 +50,7 @@ class CurrentTree(Struct, frozen=True, dict=True):
 
     @cached_property
     def children(self) -> tuple[ChildApplication, ...]:
-        """The Applications currently in the catalog."""
+        """The Argo CD Applications that deploy the tree's Releases, at the branch's head."""
         return child_applications(self.published)
 
     @cached_property
@@ -71,10 +76,14 @@ def current_tree(
     started: bool,
     source: SourceProject | None = None,
 ) -> CurrentTree | Failed | Removed:
-    """Return the unit's tree, or the teardown's outcome if the unit owns none.
+    """Return the tree that a teardown must remove. If the unit owns none, return the teardown's outcome instead.
 
-    `started` means that the removal of the Applications was already published or is unnecessary. Raises NYL-TREE-INDEX
-    for an invalid index unless `order` allows an incomplete teardown.
+    `Removed()` means that there is nothing to remove. `Removed(text)` also ends the teardown, but as incomplete, and
+    the text describes what may remain. `Failed` means that the files remain, and that the unit cannot remove them.
+
+    `started` means that the teardown has already removed the Applications from the branch, or does not need to.
+    Pass `source` to check that another project has not published the tree. Raises NYL-TREE-INDEX for an invalid
+    index, unless `order` has `--allow-incomplete`.
     """
     has_published = TREE in receipt.artifacts
     try:
@@ -93,6 +102,7 @@ def current_tree(
     if not has_published:
         return Removed()
     if index.owner is None and index.target == target.name:
+        # No unit owns the target's tree, so this unit may remove it, unless another project published it.
         if source is not None and refused_project(target, published, own, source):
             return _cannot_remove(f"another project has since published the tree in {_place_of(published)}", order)
         return CurrentTree(target, published, index, receipt)
@@ -140,6 +150,7 @@ def _cannot_remove(problem: str, order: TeardownOrder) -> Failed | Removed:
 
 
 def _drift(published: PublishedFolder, own: IndexOwner, receipt: ReceiptFacts) -> str | None:
+    """Describe how the branch differs from the tree in the receipt, or return None if it does not."""
     place = published.place
     index = published.index
     if published.commit is None:

@@ -1,4 +1,11 @@
-"""Watch the cluster until Argo CD has deleted a tree's Applications."""
+"""Watch the cluster during a teardown, until Argo CD has deleted a unit's Applications.
+
+A teardown removes the Applications from the unit's "tree", its directory of manifests on a branch. The "catalog", their
+parent Application in the app-of-apps pattern, then prunes them. In a preview, an ApplicationSet does that instead.
+
+In the wrong cluster, the Applications would appear to be deleted already. A teardown therefore calls `check_cluster`
+first, and then `await_removal`. The teardown of a preview needs only `await_preview_removal`.
+"""
 
 from collections.abc import Collection, Iterable, Sequence
 
@@ -11,7 +18,10 @@ from nyl.units.publication.waiting import ClusterObservation, describe_applicati
 
 
 def check_cluster(kubectl: ClusterClient, applications: Sequence[TreeApplication]) -> str:
-    """Return '' if the cluster has one of a tree's Applications with its published source, or else the problem."""
+    """Check that kubectl reaches the cluster that deploys the tree. Return the problem, or '' if there is none.
+
+    It is the right cluster if the catalog, or else any other Application, exists there with its published source.
+    """
     catalog = [application for application in applications if application.is_catalog]
     children = [application for application in applications if not application.is_catalog]
     problems = []
@@ -29,9 +39,9 @@ def check_cluster(kubectl: ClusterClient, applications: Sequence[TreeApplication
 def await_removal(
     kubectl: ClusterClient, applications: Collection[str], catalog: TreeApplication | None, until: float
 ) -> tuple[tuple[str, ...], ClusterObservation]:
-    """Poll until the Applications are deleted, `time.monotonic()` is `until`, or a query fails.
+    """Poll until the Applications are deleted, a query fails, or `time.monotonic()` reaches `until`.
 
-    Return all Applications that were awaited, including the catalog's, and the last observation.
+    Return the awaited names, which are `applications` and any other children of the catalog, and the last observation.
     """
     awaited = dict.fromkeys(applications)
     shown = set[str]()
@@ -55,15 +65,21 @@ def await_removal(
 def await_preview_removal(
     application_set: ApplicationSet, applications: Collection[str], until: float
 ) -> tuple[tuple[str, ...], ClusterObservation]:
-    """Like `await_removal`. The ApplicationSet identifies the cluster, even if it has created no Application."""
+    """Like `await_removal`, for the Applications that an ApplicationSet created.
+
+    Refreshing the ApplicationSet fails in a cluster that lacks it. That detects the wrong cluster, even if the preview
+    has no Application.
+    """
     awaited = dict.fromkeys(applications)
     shown = set[str]()
     is_deleting = False
     for _ in polls(application_set.kubectl.context, until):
         try:
+            # Argo CD can drop a refresh request, so repeat it until all deletions have started.
             if not is_deleting:
                 application_set.refresh()
             live = application_set.applications(awaited)
+            # A running hook would block its Application's deletion.
             application_set.stop_obsolete_syncs(live, revisions={})
         except QueryFailed as error:
             return tuple(awaited), ClusterObservation(problem=str(error))
@@ -79,10 +95,10 @@ def await_preview_removal(
 def _remaining(
     kubectl: ClusterClient, applications: Collection[str], catalog: TreeApplication | None
 ) -> ClusterObservation:
-    """Find which Applications remain: those of `applications` that exist, and those that the catalog manages.
+    """Find which Applications remain: those of `applications` that exist, and the catalog's children.
 
-    The catalog also lists those whose earlier removal is stuck, and those that it may still create from an old commit.
-    Raises QueryFailed.
+    The children include Applications whose earlier removal is stuck, and those that the catalog may still create from
+    an old commit. Raises QueryFailed.
     """
     live = kubectl.read(applications, str(catalog) if catalog else "")
     names = set(live.keys() & applications)

@@ -1,4 +1,12 @@
-"""Render a unit's target with the inputs in its spec, and check that its settings allow a teardown to complete."""
+"""Render a unit's DeploymentTarget into a "tree" of manifests, and check that the unit could be torn down.
+
+`render_unit` does both. A publication calls it directly, `render_completion` calls it to get the inputs for the unit's
+execution key, and `render_tree` calls it for a comparison.
+
+A teardown removes the Argo CD Applications from the branch, and relies on their parent, the "catalog" Application, to
+prune them. It then waits as `spec.teardownWait` specifies: for a confirmation, for a fixed time (`delay`), or until the
+cluster shows that they are deleted (`observe`). `unmet_requirements` lists the settings that would prevent this.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
@@ -44,7 +52,7 @@ class TeardownSettings(Struct, frozen=True):
     context: str | None = None
     """The kubeconfig context of `argocd_cluster`."""
     confirming: tuple[str, ...] = ()
-    """The Applications that Argo CD deletes only after a confirmation. Only a delay depends on them."""
+    """The Applications that Argo CD deletes only after a confirmation. Needed only for the strategy `delay`."""
 
 
 class UnitRendering(Struct, frozen=True):
@@ -54,9 +62,9 @@ class UnitRendering(Struct, frozen=True):
     releases: Releases
     """Every effective input of every Release that declares inputs."""
     fingerprint: str
-    """The digest of the input record in the tree's index."""
+    """A digest of the sources and values from which the tree was rendered."""
     readiness: tuple[str, ...]
-    """Unmet teardown requirements."""
+    """The result of `unmet_requirements`. It is empty if the unit is ready for a teardown."""
 
 
 def render_unit(
@@ -65,7 +73,11 @@ def render_unit(
     open_state: Callable[[], PublicationState],
     reuse: Reuse | None = None,
 ) -> UnitRendering:
-    """Render a unit's target. `open_state` reads the published tree if a binding needs it. Raises NylError."""
+    """Render a unit's target with the Release inputs in its spec. Raises NylError.
+
+    `open_state` opens the published tree, and is called only if an input comes from it (`fromPublication`). `reuse`
+    allows unchanged Releases to be copied from an earlier tree instead of being rendered again.
+    """
     target = select_target(session.declarations, spec["target"]).target
     plan = plan_target(session, target)
     inputs = plan.inputs(open_state, UnitValues(spec.get(RELEASES, {})))
@@ -79,7 +91,10 @@ def render_unit(
 
 
 def render_completion(answers: CompletionCache, source: SourceProject) -> Completion:
-    """Complete a spec by rendering its target, and cache the result. Raises NylError."""
+    """Render the target, and return its spec with every input's value and the fingerprint. Raises NylError.
+
+    `answers` supplies the spec. It also caches the result, until one of the files that the rendering read changes.
+    """
     source_files = RecordingTree(source.session.tree)
     with closing(replace(source.session, tree=source_files)) as session:
         reuse = _unverified_reuse(answers.spec, source)
@@ -88,7 +103,7 @@ def render_completion(answers: CompletionCache, source: SourceProject) -> Comple
 
 
 def render_tree(spec: Mapping[str, Any], source: SourceProject) -> RenderedTree:
-    """Render the tree of a resolved spec for a comparison. It must not be published. Raises NylError."""
+    """Render a resolved spec for a comparison. Do not publish it: it reuses unverified files. Raises NylError."""
     target = select_target(source.session.declarations, spec["target"]).target
     reuse = _unverified_reuse(spec, source)
     return render_unit(source.session, spec, lambda: source.open_publication(target.publication), reuse).tree
@@ -102,7 +117,7 @@ def differing_objects(tree: RenderedTree, other: RenderedTree) -> list[Any]:
 
 
 def teardown_settings(plan: TargetPlan, declarations: Declarations) -> TeardownSettings:
-    """Return the settings of a target whose groups are rendered."""
+    """Collect the settings that affect a target's teardown, except for `confirming`, which needs the rendered tree."""
     effective = plan.target
     target = effective.target
     argocd = effective.argocd

@@ -1,7 +1,11 @@
 """Build the outcome of a publication: a failure, or the `tree` artifact that records its branch and commit.
 
-A push that loses a race is retried, and failures never change the branch. A unit cannot take over a published tree
-while the owner recorded in its index still exists.
+A publication pushes a "tree", a directory of manifests, to a branch. The tree's "index" is a file that lists the other
+files and records the unit that owns them. `retry_branch_races` runs each attempt to publish, in which:
+
+1. `refused_owner` and `refused_project` return a failure if the tree on the branch belongs to another unit or project.
+2. After the push, `published_tree` builds the artifact.
+3. `former_place` and `former_url` compare it with the previous artifact, for a warning that the tree has moved.
 """
 
 import time
@@ -52,17 +56,17 @@ def format_error_reason(
 def retry_branch_races(
     step: Callable[[], _Outcome], sleep: Callable[[float], None] = time.sleep
 ) -> _Outcome | Failed | Uncertain:
-    """Repeat a read-and-push step while other writers move the branch.
+    """Run `step`, which reads the branch and pushes to it. Repeat it if another writer pushes first.
 
-    Return Uncertain if a push may have succeeded. Other errors had no effect and are raised.
+    Return Uncertain if it is unknown whether a push succeeded. Other errors left the branch unchanged, and are raised.
     """
     for _ in attempts(sleep, _ATTEMPTS, _BACKOFF):
         try:
             return step()
         except NylError as error:
-            # Only a lost race is repeated, because it is known to have published nothing.
             if error.diagnostic.code is Code.PUBLISH_UNKNOWN:
                 return Uncertain(format_error_reason(error))
+            # Only a lost race is repeated, because it is known to have published nothing.
             if error.diagnostic.code is not Code.PUBLISH_OUTPACED:
                 raise
     return retryable_failure(
@@ -78,9 +82,9 @@ def published_tree(
     commit: str | None,
     before: Mapping[str, Any] | None,
 ) -> dict[str, Any]:
-    """Build the artifact. `commit` is None if the tree did not change.
+    """Build the `tree` artifact. `commit` is the pushed commit, or None if there was no change to push.
 
-    An unchanged tree keeps the commit of the previous artifact, `before`, even if the branch has advanced.
+    `published` is the tree as it was before the push, and `before` is the artifact in the unit's previous receipt.
     """
     repository = target.publication.repository
     artifact = {
@@ -94,6 +98,7 @@ def published_tree(
     }
     if commit is not None or before is None:
         return artifact
+    # An unchanged tree keeps its previous commit, even if the branch has advanced since.
     is_same_tree = all(before.get(key) == artifact[key] for key in _IDENTITY_KEYS)
     if is_same_tree and "commit" in before:
         return {**artifact, "commit": before["commit"]}
@@ -128,7 +133,7 @@ def described_owner(owner: IndexOwner) -> str:
 
 
 def refused_owner(published: PublishedFolder, own: IndexOwner, source: SourceProject) -> Failed | None:
-    """Return a failure if another unit that may still exist owns the tree. Raises NYL-TREE-INDEX."""
+    """Return a failure if the tree's owner is not `own`, and may still exist. Raises NYL-TREE-INDEX."""
     index = published.index
     owner = index.owner if index else None
     if index is None or owner is None or owner == own:
