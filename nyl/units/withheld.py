@@ -56,8 +56,8 @@ SCOPE = (*PARTIAL, "replace", "destroy")
 """The options that choose a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
 STOPPING = (*SCOPE, "var", "var-file", "state", "backend-config", "from-module")
 """The options without which Terraform would make other changes, or use another state."""
-_SWITCHES = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
-_FALSE = ("0", "f", "false")
+_BOOLEAN_OPTIONS = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
+_FALSE_VALUES = ("0", "f", "false")
 _DEFAULTS = {
     "AWS_PROFILE": "default",
     "AWS_DEFAULT_PROFILE": "default",
@@ -74,10 +74,11 @@ _FROM_LOGIN_ACTIONS = (
     *("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CLOUD_PROJECT"),
 )
 """Exported to the whole job. A GitHub-hosted runner has no other account that a tool could use instead."""
-_NAME = re.compile(r"\b[A-Z][A-Z0-9_]{5,}\b(?!=)")
-"""A variable's name in a tool's output.
+_VARIABLE_NAME = re.compile(r"\b[A-Z][A-Z0-9_]{5,}\b(?!=)")
+"""Matches a name of at least six characters in a tool's output, such as `CDN_TOKEN`.
 
-Shorter names, such as DEBUG, are also ordinary words. With `=`, the tool echoes an assignment, as make and `set -x` do.
+Shorter names, such as DEBUG, are also ordinary words. `CDN_TOKEN=` does not match, because the tool is only echoing an
+assignment there, as make and `set -x` do.
 """
 
 
@@ -203,8 +204,8 @@ class Choices(Struct, frozen=True):
 def runner_variables(spec: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, str]:
     """Return the runner's variables, except those that are empty and those that the unit sets or unsets."""
     env = spec.get("env", {})
-    own = {*env.get("values", ()), *env.get("secrets", ())}
-    return {name: value for name, value in environ.items() if value and name not in own}
+    overridden = {*env.get("values", ()), *env.get("secrets", ())}
+    return {name: value for name, value in environ.items() if value and name not in overridden}
 
 
 def withheld_targets(
@@ -217,13 +218,21 @@ def withheld_targets(
     runner = runner_variables(spec, environ)
     env = spec.get("env", {})
     assigned = {*env.get("secrets", ()), *(name for name, value in env.get("values", {}).items() if value is not None)}
-    listed = (*env.get("passthrough", ()), *env.get("optional", ()), *machine)
+    passed = (*env.get("passthrough", ()), *env.get("optional", ()), *machine)
     for target, names in _TARGETS.items():
-        # A context that the unit selects is still looked up in the withheld file.
-        relevant = names if assigned.isdisjoint(names) else _KUBECONFIGS.intersection(names)
-        if assigned.isdisjoint(_KUBECONFIGS.intersection(names)):
-            selecting = (name for name in sorted(relevant) if name in runner and not _is_harmless(name, runner))
-            yield from (Withheld.that(name, f"selects {target}") for name in selecting if not covers(listed, name))
+        for name in sorted(_effective_selectors(names, assigned)):
+            if name in runner and not _is_harmless(name, runner) and not covers(passed, name):
+                yield Withheld.that(name, f"selects {target}")
+
+
+def _effective_selectors(names: Collection[str], assigned: set[str]) -> Collection[str]:
+    """Return those of one target's variables that still matter if the unit sets the `assigned` variables itself."""
+    if assigned.isdisjoint(names):
+        return names
+    kubeconfigs = _KUBECONFIGS.intersection(names)
+    if assigned.isdisjoint(kubeconfigs):
+        return kubeconfigs
+    return ()
 
 
 def database_warnings(
@@ -254,7 +263,7 @@ def database_warnings(
 
 def withheld_in_output(output: str, withheld: Collection[str], environ: Mapping[str, str]) -> Iterator[Withheld]:
     """Yield the withheld variables that a failed tool's output names, as in `CDN_TOKEN: parameter not set`."""
-    for name in dict.fromkeys(_NAME.findall(without_colours(output))):
+    for name in dict.fromkeys(_VARIABLE_NAME.findall(without_colours(output))):
         if name in withheld and environ[name] and not name.startswith("NYL_"):
             yield Withheld.that(name, "is set and appears in the error")
 
@@ -266,14 +275,22 @@ def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[
             continue
         if name == "TF_WORKSPACE" and value != "default":
             yield Withheld.that(name, "selects a workspace")
-        elif name.startswith("TF_CLI_ARGS") and (option := next(filter(options_in(value).get, STOPPING), None)):
-            yield Withheld.that(name, f"contains -{option}")
+        elif name.startswith("TF_CLI_ARGS"):
+            options = options_in(value)
+            enabled = [option for option in STOPPING if options.get(option)]
+            if enabled:
+                yield Withheld.that(name, f"contains -{enabled[0]}")
 
 
 def options_in(arguments: str) -> dict[str, bool]:
     """Return the options in a `TF_CLI_ARGS` variable by name, with False for a switch that is turned off."""
-    options = (re.fullmatch(r"--?([\w-]+)(?:=(.*))?", word, re.DOTALL) for word in _split(arguments))
-    return {each[1]: each[1] not in _SWITCHES or (each[2] or "").lower() not in _FALSE for each in options if each}
+    options = {}
+    for word in _split(arguments):
+        if match := re.fullmatch(r"--?([\w-]+)(?:=(.*))?", word, re.DOTALL):
+            name, value = match.groups(default="")
+            is_disabled = name in _BOOLEAN_OPTIONS and value.lower() in _FALSE_VALUES
+            options[name] = not is_disabled
+    return options
 
 
 def option_values(arguments: str, option: str) -> Iterator[str]:

@@ -38,18 +38,17 @@ _COMMENT = re.compile(r"(^|\s)#.*")
 _COMPUTED_DIRECTORY = re.compile(r"""(\$\w+|[})"'])(?<![\s=(]["'])/""")
 """The start of a path such as `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`."""
 _VARIABLE = re.compile(r"\$|\b[A-Z][A-Z0-9_]+\b")
-_WORD = re.compile(r"[\w./@+-]+")
+_PATH_WORD = re.compile(r"[\w./@+-]+")
 _MAIN_MODULE = re.compile(r"python[\d.]*\s+-m\s+([\w.]+)")
 _IMPORT = re.compile(r"^[ \t]*from \.*([\w.]*) import (\([^)]*|.*)", re.MULTILINE)
 _SUBSTITUTION = re.compile(r"""((?<=/)")?(\$\w+|\$?\{[^{}\s"]*\}|%s|\)(?="?/))"?""")
 """A variable, a placeholder, or the end of a command that prints a directory."""
 _COMPUTED = "**"
 """Replaces a substitution. It matches the same names as a script's own `*`."""
-_SUFFIX = re.compile(r"^(?=\.\w+$)")
-"""The start of a word that a program appends to a name, as in `name + ".json"`."""
-_PATTERN = re.compile(r"[\w./@+*-]+")
-_EXPANDED = re.compile(r"[*?\[{$]")
-"""The start of a wildcard or a variable."""
+_BARE_SUFFIX = re.compile(r"^(?=\.\w+$)")
+"""Matches the start of a bare suffix, as in `name + ".json"`, where `*` is inserted to get `*.json`."""
+_GLOB_WORD = re.compile(r"[\w./@+*-]+")
+_WILDCARD_OR_VARIABLE = re.compile(r"[*?\[{$]")
 
 
 class StepChanges(Struct, frozen=True):
@@ -83,14 +82,14 @@ class NamedFiles(Struct, frozen=True, dict=True):
     @property
     def has_step_files(self) -> bool:
         """Whether `verify` or `teardown` names a file that exists."""
-        return any(tracked_file(self.tree, path) for path in self._step_paths)
+        return any(tracked_file(self.tree, path) for path in self._verify_and_teardown_paths)
 
     @property
     def step_lines(self) -> tuple[str, ...]:
         """The lines that may read a variable, in the files that `verify` or `teardown` may use."""
         # A tool such as `docker compose` reads a declared file without naming it.
-        configuration = (file for file in self._files(self.declared) if not self._is_script(file))
-        return self._variable_lines({*self._step_paths, *configuration})
+        configuration = (file for file in self._tracked_files(self.declared) if not self._is_script(file))
+        return self._variable_lines({*self._verify_and_teardown_paths, *configuration})
 
     @property
     def command_lines(self) -> tuple[str, ...]:
@@ -99,84 +98,94 @@ class NamedFiles(Struct, frozen=True, dict=True):
 
     def changes_since(self, recorded: SourceTree) -> StepChanges:
         """Compare the steps' files with those of the recorded commit."""
-        changed = self._changed(self._step_paths, recorded)
+        changed = self._changed_among(self._verify_and_teardown_paths, recorded)
         if not changed:
             return StepChanges()
         missing = tuple(path for path in changed if not tracked_file(self.tree, path))
-        undeployed = {*self._changed(self._command_paths, recorded), *self._changed_shared_files(recorded)}
+        undeployed = {*self._changed_among(self._command_paths, recorded), *self._changed_shared_files(recorded)}
         return StepChanges(changed, missing, tuple(sorted(undeployed)))
 
     def _variable_lines(self, paths: Iterable[str]) -> tuple[str, ...]:
-        found = self.tree.parse("variable-lines/2", self._files(paths), _variable_lines)
-        return tuple(line for lines in found.values() for line in lines)
+        lines_by_file = self.tree.parse("variable-lines/2", self._tracked_files(paths), _variable_lines)
+        return tuple(line for lines in lines_by_file.values() for line in lines)
 
     def _changed_shared_files(self, recorded: SourceTree) -> set[str]:
         """Return the changed files that `command` and `teardown` may both reach through a directory or a pattern."""
         if "teardown" not in self.spec:
             return set()
-        teardown = teardown_step(self.spec)[0]
-        scripts = set(filter(self._is_script, self._files(self._step_paths)))
+        teardown, _ = teardown_step(self.spec)
+        step_scripts = set(filter(self._is_script, self._tracked_files(self._verify_and_teardown_paths)))
         changed = self.tree.remember(("changed-since", recorded), lambda tree: _changed_files(recorded, tree))
-        direct = self._named_by(teardown)
-        named = self._with_helpers(direct)
-        helpers = set(self._files(named)) - set(self._files(direct))
-        read = self._reachable(changed - scripts, teardown, named, scripts) | (changed & helpers)
-        return self._reachable(read, arguments(self.spec["command"]), self._command_paths, scripts)
+        on_command_line = self._named_in_command_line(teardown)
+        teardown_paths = self._follow_scripts(on_command_line)
+        only_in_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(on_command_line))
+        matched = self._matched_by_step(changed - step_scripts, teardown, teardown_paths, step_scripts)
+        read_by_teardown = matched | (changed & only_in_scripts)
+        command = arguments(self.spec["command"])
+        return self._matched_by_step(read_by_teardown, command, self._command_paths, step_scripts)
 
-    def _reachable(self, files: Set[str], argv: Sequence[str], named: Iterable[str], scripts: Set[str]) -> set[str]:
-        """Return those of `files` that match a pattern in a step or in the scripts that it names."""
-        patterns = self._located(_patterns("\n".join((*argv, self._passed))))
-        helpers = filter(self._may_be_script, self._files(named))
-        for script, found in self.tree.parse("script-patterns/2", helpers, _script_patterns).items():
-            patterns |= self._located(found, posixpath.dirname(script))
-        # A step enters the directory of its own scripts to run them, which says nothing about the other files there.
-        entered = {str(parent) for script in scripts for parent in PurePosixPath(script).parents}
-        patterns = set(map(posixpath.normpath, patterns)) - entered
-        # `chmod +x *.sh` does not read a step's script, but `. env/$NAME.sh` may.
-        computed = {pattern for pattern in patterns if _COMPUTED in pattern}
-        return {
-            file for file in files if any(_covers(each, file) for each in (computed if file in scripts else patterns))
-        }
+    def _matched_by_step(
+        self, files: Set[str], argv: Sequence[str], named_paths: Iterable[str], step_scripts: Set[str]
+    ) -> set[str]:
+        """Return those of `files` that match a pattern in a step's `argv`, or in the scripts among its `named_paths`.
+
+        `step_scripts` are the scripts of `verify` and `teardown`.
+        """
+        patterns = self._candidate_paths(_patterns("\n".join((*argv, self._values_and_env))))
+        scripts = filter(self._may_be_script, self._tracked_files(named_paths))
+        for script, script_patterns in self.tree.parse("script-patterns/2", scripts, _script_patterns).items():
+            patterns |= self._candidate_paths(script_patterns, posixpath.dirname(script))
+        script_directories = {str(parent) for script in step_scripts for parent in PurePosixPath(script).parents}
+        patterns = set(map(posixpath.normpath, patterns)) - script_directories
+        computed_patterns = {pattern for pattern in patterns if _COMPUTED in pattern}
+        matched = set()
+        for file in files:
+            applicable = computed_patterns if file in step_scripts else patterns
+            if any(_matches_file_or_parent(pattern, file) for pattern in applicable):
+                matched.add(file)
+        return matched
 
     @cached_property
-    def _step_paths(self) -> set[str]:
+    def _verify_and_teardown_paths(self) -> set[str]:
         steps = [arguments(self.spec["verify"])] if "verify" in self.spec else []
         if "teardown" in self.spec:
-            steps.append(teardown_step(self.spec)[0])
-        return self._with_helpers(path for step in steps for path in self._named_by(step))
+            teardown, _ = teardown_step(self.spec)
+            steps.append(teardown)
+        return self._follow_scripts(path for step in steps for path in self._named_in_command_line(step))
 
     @cached_property
-    def _passed(self) -> str:
-        """The values and variables that every step receives."""
+    def _values_and_env(self) -> str:
+        """The spec's `values` and `env` as text. Every step receives them, and they may contain paths."""
         return json.dumps([self.spec.get("values"), self.spec.get("env")], ensure_ascii=False)
 
     @cached_property
     def _command_paths(self) -> set[str]:
-        named = self._named_by(arguments(self.spec["command"]))
-        return self._with_helpers([*named, *self._located(_words(self._passed)), *self.declared])
+        named = self._named_in_command_line(arguments(self.spec["command"]))
+        return self._follow_scripts([*named, *self._candidate_paths(_words(self._values_and_env)), *self.declared])
 
     @cached_property
-    def _directory(self) -> str:
+    def _working_directory(self) -> str:
         return posixpath.normpath(posixpath.join(self.project, self.spec.get("workingDir", ".")).lstrip("/"))
 
-    def _named_by(self, argv: tuple[str, ...]) -> set[str]:
-        return {*command_paths(argv, self._directory), *self._located(_words("\n".join(argv)))}
+    def _named_in_command_line(self, argv: tuple[str, ...]) -> set[str]:
+        return {*command_paths(argv, self._working_directory), *self._candidate_paths(_words("\n".join(argv)))}
 
-    def _with_helpers(self, paths: Iterable[str]) -> set[str]:
+    def _follow_scripts(self, paths: Iterable[str]) -> set[str]:
         """Add the paths that the scripts among `paths` name, recursively."""
         found = set[str]()
         added = set(paths)
         while added:
             found |= added
-            scripts = self.tree.parse("script-words/2", filter(self._may_be_script, self._files(added)), _script_words)
-            added = {path for script, words in scripts.items() for path in self._named_in(script, words)} - found
+            scripts = filter(self._may_be_script, self._tracked_files(added))
+            parsed = self.tree.parse("script-words/2", scripts, _script_words)
+            added = {path for script, words in parsed.items() for path in self._named_in_script(script, words)} - found
         return found
 
-    def _named_in(self, script: str, words: Sequence[str]) -> set[str]:
+    def _named_in_script(self, script: str, words: Sequence[str]) -> set[str]:
         suffix = posixpath.splitext(script)[1]
         stems = [word.replace(".", "/") for word in words] if suffix == ".py" else words
         modules = [stem + ending for ending in self._module_endings(suffix) for stem in stems]
-        return self._located([*words, *modules], posixpath.dirname(script))
+        return self._candidate_paths([*words, *modules], posixpath.dirname(script))
 
     def _module_endings(self, suffix: str) -> tuple[str, ...]:
         """Return the endings that an import may omit. Most languages import their own files without the suffix."""
@@ -184,11 +193,16 @@ class NamedFiles(Struct, frozen=True, dict=True):
             return (suffix, f"/index{suffix}", f"/__init__{suffix}")
         return (suffix,) if suffix == ".py" else ()
 
-    def _located(self, words: Iterable[str], *directories: str) -> set[str]:
+    def _candidate_paths(self, words: Iterable[str], *directories: str) -> set[str]:
+        """Join each relative word to the working directory, and to each of `directories`."""
         relative = (word for word in words if not word.startswith("/"))
-        return {posixpath.join(directory, word) for word in relative for directory in (self._directory, *directories)}
+        return {
+            posixpath.join(directory, word)
+            for word in relative
+            for directory in (self._working_directory, *directories)
+        }
 
-    def _files(self, paths: Iterable[str]) -> Iterator[str]:
+    def _tracked_files(self, paths: Iterable[str]) -> Iterator[str]:
         return filter(None, (tracked_file(self.tree, path) for path in paths))
 
     def _may_be_script(self, file: str) -> bool:
@@ -198,12 +212,14 @@ class NamedFiles(Struct, frozen=True, dict=True):
         is_implied = any(posixpath.basename(file) in names for names in _IMPLIED_FILES.values())
         return is_implied or posixpath.splitext(file)[1] in _SCRIPT_SUFFIXES or self.tree.entries[file].is_executable
 
-    def _changed(self, paths: Iterable[str], recorded: SourceTree) -> tuple[str, ...]:
+    def _changed_among(self, paths: Iterable[str], recorded: SourceTree) -> tuple[str, ...]:
         changed = set[str]()
         for path in paths:
             before = tracked_file(recorded, path)
             after = tracked_file(self.tree, path)
-            if (before and recorded.entries[before]) != (after and self.tree.entries[after]):
+            old_entry = before and recorded.entries[before]
+            new_entry = after and self.tree.entries[after]
+            if old_entry != new_entry:
                 changed.add(after or before or path)
         return tuple(sorted(changed))
 
@@ -222,7 +238,7 @@ def command_paths(argv: tuple[str, ...], directory: str) -> frozenset[str]:
 
 def named_directory(tree: SourceTree, word: str, directory: str) -> str | None:
     """Return the tracked directory that a word such as `./chart` or `sql/*.sql` refers to, starting at `directory`."""
-    if expanded := _EXPANDED.search(word):
+    if expanded := _WILDCARD_OR_VARIABLE.search(word):
         word = posixpath.dirname(word[: expanded.start()])
     if not word:
         return None
@@ -238,17 +254,18 @@ def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
     """Yield the paths from the repository root that a command's words may refer to."""
     program = posixpath.basename(argv[0])
     words = [argv[0]] if "/" in argv[0] else []
-    implied_in = ""
+    tool_directory = ""
     for previous, word in pairwise(argv):
-        if program in SHELLS and re.fullmatch(r"-[a-z]*c[a-z]*", previous):
+        if program in SHELLS and re.fullmatch(r"-[a-z]*c[a-z]*", previous):  # sh -ec SCRIPT
             yield from _script_paths(word, directory)
-        elif previous in _DIRECTORY_OPTIONS:
-            implied_in = word
+        elif previous in _DIRECTORY_OPTIONS:  # make -C DIRECTORY
+            tool_directory = word
             words.append(f"{word}/")
         elif program not in ("echo", "printf") and previous not in (">", ">>"):
-            words += [word, word.partition("=")[2]]
-    if "-f" not in argv:
-        words += [posixpath.join(implied_in, name) for name in _IMPLIED_FILES.get(program, ())]
+            _option, _, value = word.partition("=")  # --config=PATH
+            words += [word, value]
+    if "-f" not in argv:  # `make -f FILE` does not read the default Makefile.
+        words += [posixpath.join(tool_directory, name) for name in _IMPLIED_FILES.get(program, ())]
     paths = (posixpath.join(directory, word) for word in words if word)
     yield from (path for path in paths if not path.startswith("/"))
 
@@ -262,8 +279,10 @@ def _script_paths(script: str, directory: str) -> Iterator[str]:
     argv: list[str] = []
     with suppress(ValueError):  # A here-document can contain unbalanced quotes.
         for word in lexer:
-            if word.strip(_OPERATORS) or not word:
-                if argv or not re.match(r"\w+=", word):
+            ends_command = word != "" and not word.strip(_OPERATORS)
+            if not ends_command:
+                is_leading_assignment = not argv and re.match(r"\w+=", word)  # LANG=C sort
+                if not is_leading_assignment:
                     argv.append(word)
                 continue
             if argv[:1] == ["cd"]:
@@ -288,7 +307,7 @@ def _words(text: str) -> list[str]:
     """Return the words of a script in any language that could be paths, without those in `#` comments."""
     code = _COMMENT.sub(r"\1", text)
     modules = (f"{module.replace('.', '/').lstrip('/')}.py" for module in _python_modules(code))
-    return sorted({*_WORD.findall(_COMPUTED_DIRECTORY.sub(" ", code)), *modules})
+    return sorted({*_PATH_WORD.findall(_COMPUTED_DIRECTORY.sub(" ", code)), *modules})
 
 
 def _python_modules(code: str) -> Iterator[str]:
@@ -306,13 +325,12 @@ def _script_patterns(content: bytes) -> list[str]:
 
 def _patterns(text: str) -> list[str]:
     """Return a script's words with `**` for each computed part, such as `env/**.json` for `env/$NAME.json`."""
-    words = _PATTERN.findall(_SUBSTITUTION.sub(_COMPUTED, _COMMENT.sub(r"\1", text)))
+    words = _GLOB_WORD.findall(_SUBSTITUTION.sub(_COMPUTED, _COMMENT.sub(r"\1", text)))
     relative = (re.sub(r"^\*+/", "", word) for word in words if re.search(r"\w", word))
-    return sorted({f"{word}*" if word.endswith("/") else _SUFFIX.sub("*", word) for word in relative})
+    return sorted({f"{word}*" if word.endswith("/") else _BARE_SUFFIX.sub("*", word) for word in relative})
 
 
-def _covers(pattern: str, file: str) -> bool:
-    """Return whether a pattern matches a file or one of its directories."""
+def _matches_file_or_parent(pattern: str, file: str) -> bool:
     expected = pattern.split("/")
     parts = file.split("/")
     return len(expected) <= len(parts) and all(map(fnmatchcase, parts, expected))

@@ -42,8 +42,8 @@ ARGV: Mapping[str, Any] = {
 }
 """JSON Schema of a step: a program and its arguments, or a shell script."""
 SHELLS = frozenset({"sh", "bash", "dash", "ash", "ksh", "zsh"})
-_TIME_LIMIT = timedelta(seconds=30)
-_LINES_SHOWN = 5
+_FINGERPRINT_TIMEOUT = timedelta(seconds=30)
+_FINGERPRINT_ERROR_LINES = 5
 
 
 class StepFiles(Struct, frozen=True):
@@ -85,7 +85,7 @@ class ProjectPrograms(Struct, frozen=True):
             argv=tuple(argv),
             cwd=self.folder,
             variables=_without_hook_variables(self.environ),
-            public=_drop,
+            public=_discard_output,
             cancellation=self.cancellation,
             deadline=time.monotonic() + seconds,
             grace=self.grace,
@@ -131,7 +131,7 @@ def run_step(
     directory = unit.spec.get("workingDir") if unit.kind == "Command" else None
     cwd = context.located(os.fsdecode(directory.encode())) if directory else None
     if cwd is not None and is_partial(unit.spec):
-        cwd.resolve().mkdir(parents=True, exist_ok=True)  # none of its files may be checked out
+        cwd.resolve().mkdir(parents=True, exist_ok=True)  # It is missing if none of its files was checked out.
     argv = with_script_file(argv, context.temporary)
     result = context.run(argv, variables=variables, cwd=cwd, capture_stdout=capture_stdout)
     warn_about_killed_processes(context, argv[0], result)
@@ -169,14 +169,15 @@ def arguments(step: Any) -> tuple[str, ...]:
     """
     if not isinstance(step, str):
         return tuple(map(as_string, step))
-    interpreter = _interpreter(step.lstrip()) or ["sh"]
-    program = next((word for word in interpreter if not _configures_env(word)), "")
-    shell = posixpath.basename(program)
-    if shell not in SHELLS:
+    interpreter = _shebang_words(step.lstrip()) or ["sh"]
+    program = next((word for word in interpreter if not _is_part_of_env_call(word)), "")
+    program_name = posixpath.basename(program)
+    if program_name not in SHELLS:
         return _ScriptCall((*interpreter, step.lstrip()))
-    # `$0` has no directory, so that `dirname "$0"` is the working directory with any shebang.
-    name = () if shell == program else (shell,)
-    return (*(word for word in interpreter if word not in ("-", "--")), "-ec", step, *name)
+    shell_call = (*(word for word in interpreter if word not in ("-", "--")), "-ec", step)
+    if program == program_name:
+        return shell_call
+    return (*shell_call, program_name)
 
 
 def teardown_step(spec: Mapping[str, Any]) -> tuple[tuple[str, ...], bool]:
@@ -246,13 +247,13 @@ def replace_private_json(path: Path, value: Mapping[str, Any], writer: str) -> N
 
 
 def fingerprint(
-    argv: Sequence[str], unit: ResolvedUnit, context: UnitContext, *, limit: timedelta = _TIME_LIMIT
+    argv: Sequence[str], unit: ResolvedUnit, context: UnitContext, *, limit: timedelta = _FINGERPRINT_TIMEOUT
 ) -> str:
     """Return the digest of a fingerprint program's stdout. Raises NylError(FINGERPRINT_FAILED, RUN_CANCELLED).
 
     The context must not contain secrets. Its deadline and sink are replaced.
     """
-    tail: deque[str] = deque(maxlen=_LINES_SHOWN)
+    tail: deque[str] = deque(maxlen=_FINGERPRINT_ERROR_LINES)
     context.deadline = time.monotonic() + limit.total_seconds()
     context.sink = tail.append
     digest = hashlib.sha256()
@@ -290,21 +291,23 @@ class _ScriptCall(tuple[str, ...]):
     __slots__ = ()
 
 
-def _interpreter(script: str) -> list[str]:
-    """Return the words of a script's shebang. A plain `env` is dropped, so that messages name the interpreter."""
+def _shebang_words(script: str) -> list[str]:
+    """Split a script's shebang. `#!/usr/bin/env python3` returns only `python3`, so that messages show that name."""
     line = script[2:].partition("\n")[0] if script.startswith("#!") else ""
     try:
         words = shlex.split(line)
     except ValueError:
         words = line.split()
     if words and posixpath.basename(words[0]) == "env":
-        words = [word for index, word in enumerate(words) if (index, word) != (1, "-S")]
-        if words[1:] and not _configures_env(words[1]):
+        if words[1:2] == ["-S"]:  # `env -S` splits the line into words, which has already happened.
+            del words[1]
+        if words[1:] and not _is_part_of_env_call(words[1]):
             return words[1:]
     return words
 
 
-def _configures_env(word: str) -> bool:
+def _is_part_of_env_call(word: str) -> bool:
+    """Return whether a word is `env`, an option or an assignment, as in `env -i LANG=C bash`."""
     return posixpath.basename(word) == "env" or word.startswith("-") or "=" in word
 
 
@@ -331,8 +334,8 @@ def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in environ.items() if not name.startswith("GIT_") or name in kept}
 
 
-def _drop(_data: bytes) -> None:
-    """Discard output."""
+def _discard_output(_data: bytes) -> None:
+    """Do nothing."""
 
 
 def _start_problem(program: str, result: ToolResult) -> OSError | None:

@@ -52,7 +52,9 @@ _MAX_TOOL_CALLS = 40
 _UNMATCHED_DIGEST = "sha256:" + "0" * 64
 
 
-class _Subject(Struct, frozen=True):
+class _InterruptionTest(Struct, frozen=True):
+    """The arguments of `check_interruptions`, and the receipt of an execution without faults."""
+
     driver: Driver
     unit: ResolvedUnit
     receipt: ReceiptFacts
@@ -69,8 +71,8 @@ def check_interruptions(
     if not isinstance(outcome, Succeeded):
         return [f"returns {outcome!r} without any injected fault"]
     receipt = ReceiptFacts(outcome.outputs, outcome.artifacts)
-    subject = _Subject(driver, unit, receipt, trial, tried)
-    return [problem for step in trial_steps(driver, unit, receipt) for problem in _check_step(subject, step)]
+    test = _InterruptionTest(driver, unit, receipt, trial, tried)
+    return [problem for step in trial_steps(driver, unit, receipt) for problem in _check_step(test, step)]
 
 
 def planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial) -> list[str]:
@@ -86,7 +88,7 @@ def planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial) -> list[s
     problems = trial.cancelled(
         lambda context: driver.plan(unit, context, no_receipt), (Planned, Failed), " during plan"
     )
-    return problems + _problems("plan", driver, unit, trial, run_plan, apply)
+    return problems + _plan_and_approval_problems("plan", driver, unit, trial, run_plan, apply)
 
 
 def teardown_planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial, receipt: ReceiptFacts) -> list[str]:
@@ -101,7 +103,7 @@ def teardown_planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial, 
     problems = trial.cancelled(
         lambda context: driver.plan_teardown(unit, context, receipt), (Planned, Failed), " during plan_teardown"
     )
-    return problems + _problems("teardown plan", driver, unit, trial, run_plan, apply)
+    return problems + _plan_and_approval_problems("teardown plan", driver, unit, trial, run_plan, apply)
 
 
 def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[str]:
@@ -110,111 +112,120 @@ def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
         if not isinstance(outcome, Succeeded):
             return [f"returns {outcome!r} instead of Succeeded"]
-        sandbox = replace(sandbox, shared=shared)
+        sandbox = replace(sandbox, shared=shared)  # All steps use this cache directory, which is searched below.
         problems: list[str] = []
         for step in trial_steps(driver, unit, ReceiptFacts(outcome.outputs, outcome.artifacts)):
             problems += _step_leaks(unit, sandbox, step)
         secrets = Masker(trial.secrets.values())
-        problems += [f"leaves a secret in context.cache: {path}" for path in _files_with(secrets, shared)]
+        problems += [f"leaves a secret in context.cache: {path}" for path in _files_with_secrets(secrets, shared)]
     return problems
 
 
-def _check_step(subject: _Subject, step: TrialStep) -> list[str]:
+def _check_step(test: _InterruptionTest, step: TrialStep) -> list[str]:
     """Inject every fault into every tool call. A step without side effects reuses one copy of the checkout."""
     if step.has_effects:
-        return _inject_faults(subject, step, lambda: _open_sandbox(subject, step))
-    with _open_sandbox(subject, step) as sandbox:
-        return _inject_faults(subject, step, lambda: nullcontext(sandbox))
+        return _inject_faults(test, step, lambda: _open_sandbox(test, step))
+    with _open_sandbox(test, step) as sandbox:
+        return _inject_faults(test, step, lambda: nullcontext(sandbox))
 
 
 def _inject_faults(
-    subject: _Subject, step: TrialStep, open_sandbox: Callable[[], AbstractContextManager[Trial]]
+    test: _InterruptionTest, step: TrialStep, open_sandbox: Callable[[], AbstractContextManager[Trial]]
 ) -> list[str]:
     problems: list[str] = []
-    programs: set[str] = set()
-    faults = [fault for fault in ToolFault if subject.tried(step.name, fault)]
-    for at in range(1, _MAX_TOOL_CALLS + 1 if faults else 1):
-        program = ""
+    tested_programs: set[str] = set()
+    faults = [fault for fault in ToolFault if test.tried(step.name, fault)]
+    if not faults:
+        return problems
+    for call_number in range(1, _MAX_TOOL_CALLS + 1):
+        program = ""  # The first fault reveals which program this call runs.
         for fault in faults:
-            if fault is ToolFault.MISSING and program in programs:
-                continue
+            if fault is ToolFault.MISSING and program in tested_programs:
+                continue  # An earlier call has already tested that this program cannot be started.
             with open_sandbox() as sandbox:
-                trace = sandbox.with_mishap(step.ask, fault, at)
+                trace = sandbox.with_mishap(step.ask, fault, call_number)
                 if trace.tool is None:
-                    return problems
-                errors = _check_trace(subject, step, trace, sandbox) or _check_recovery(
-                    subject, step, fault, trace, sandbox
-                )
+                    return problems  # The step makes fewer calls, so all of them have been tested.
+                errors = _check_response(test, step, trace, sandbox)
+                if not errors:
+                    errors = _check_recovery(test, step, fault, trace, sandbox)
             program = trace.tool[0]
-            problems += [f"{error} when tool {at} of {step.name} ({program}) {fault}" for error in errors]
-        programs.add(program)
+            problems += [f"{error} when tool {call_number} of {step.name} ({program}) {fault}" for error in errors]
+        tested_programs.add(program)
     return problems
 
 
-def _check_trace(subject: _Subject, step: TrialStep, trace: FaultTrace, sandbox: Trial) -> list[str]:
+def _check_response(test: _InterruptionTest, step: TrialStep, trace: FaultTrace, sandbox: Trial) -> list[str]:
+    """Check that after a fault, the driver returns promptly and does not claim that the step succeeded.
+
+    The caller appends "when tool ..." to each problem, so some of them end with a comma.
+    """
     if trace.error is not None:
         return [f"raises {type(trace.error).__name__}: {trace.error},"]
-    if isinstance(trace.answer, step.claims):
-        return [] if _is_verified(subject, step, sandbox) else [f"wrongly returns {type(trace.answer).__name__}"]
+    outcome = trace.answer
+    success_types = step.claims  # such as Succeeded for `execute`, or Removed for `teardown`
+    if isinstance(outcome, success_types):
+        return [] if _verification_confirms(test, step, sandbox) else [f"wrongly returns {type(outcome).__name__}"]
     return [f"keeps running for {trace.seconds:.0f} s"] if trace.seconds > GRACE_SECONDS else []
 
 
-def _is_verified(subject: _Subject, step: TrialStep, sandbox: Trial) -> bool:
+def _verification_confirms(test: _InterruptionTest, step: TrialStep, sandbox: Trial) -> bool:
     """Return whether verification confirms the step's success, meaning that the interrupted tool was not essential."""
-    driver = subject.driver
-    unit = subject.unit
+    driver = test.driver
+    unit = test.unit
     if not step.has_effects or Capability.VERIFY not in driver.capabilities(unit.spec):
         return False
-    result, _ = sandbox.run(lambda context: verify(driver, unit, context, subject.receipt))
-    return isinstance(result, Verified) and result.drifted is (step.name == "teardown")
+    result, _ = sandbox.run(lambda context: verify(driver, unit, context, test.receipt))
+    expects_drift = step.name == "teardown"
+    return isinstance(result, Verified) and result.drifted is expects_drift
 
 
 def _check_recovery(
-    subject: _Subject, step: TrialStep, fault: ToolFault, trace: FaultTrace, sandbox: Trial
+    test: _InterruptionTest, step: TrialStep, fault: ToolFault, trace: FaultTrace, sandbox: Trial
 ) -> list[str]:
     """Apply the recovery policy, once per tool call."""
-    final = isinstance(trace.answer, Failed) and not trace.answer.retryable
-    if fault is not ToolFault.KILLED or not step.has_effects or final:
+    is_permanent_failure = isinstance(trace.answer, Failed) and not trace.answer.retryable
+    if fault is not ToolFault.KILLED or not step.has_effects or is_permanent_failure:
         return []
-    return _recover_execution(subject, sandbox) if step.name == "execute" else _recover_teardown(subject, sandbox)
+    return _recover_execution(test, sandbox) if step.name == "execute" else _recover_teardown(test, sandbox)
 
 
-def _recover_execution(subject: _Subject, sandbox: Trial) -> list[str]:
-    driver = subject.driver
-    unit = subject.unit
+def _recover_execution(test: _InterruptionTest, sandbox: Trial) -> list[str]:
+    driver = test.driver
+    unit = test.unit
     policy = driver.recovery(unit.spec)
     if policy is RecoveryPolicy.MANUAL:
         return []
     if policy is RecoveryPolicy.INSPECT:
         result, _ = sandbox.run(lambda context: inspect(driver, unit, context, ReceiptFacts()))
         if not isinstance(result, NotApplied):
-            return []
+            return []  # This policy executes the unit again only if it was not applied.
     outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
-    return (
-        [] if isinstance(outcome, Succeeded) else [f"does not recover with policy {policy}, and returns {outcome!r},"]
-    )
+    if isinstance(outcome, Succeeded):
+        return []
+    return [f"does not recover with policy {policy}, and returns {outcome!r},"]
 
 
-def _recover_teardown(subject: _Subject, sandbox: Trial) -> list[str]:
-    driver = cast(TearsDown, subject.driver)
-    unit = subject.unit
+def _recover_teardown(test: _InterruptionTest, sandbox: Trial) -> list[str]:
+    driver = cast(TearsDown, test.driver)
+    unit = test.unit
     order = TeardownOrder()
     if driver.teardown_recovery(unit.spec) is RecoveryPolicy.MANUAL:
         return []
-    outcome, _ = sandbox.run(lambda context: tear_down(driver, unit, context, subject.receipt, order))
+    outcome, _ = sandbox.run(lambda context: tear_down(driver, unit, context, test.receipt, order))
     return [] if isinstance(outcome, Removed | Waiting) else [f"does not converge, and returns {outcome!r},"]
 
 
 @contextmanager
-def _open_sandbox(subject: _Subject, step: TrialStep) -> Iterator[Trial]:
+def _open_sandbox(test: _InterruptionTest, step: TrialStep) -> Iterator[Trial]:
     """Copy the checkout, and execute the unit in it if the step requires that."""
-    with subject.trial.copied() as sandbox:
+    with test.trial.copied() as sandbox:
         if step.executed:
-            sandbox.run(lambda context: execute(subject.driver, subject.unit, context))
+            sandbox.run(lambda context: execute(test.driver, test.unit, context))
         yield sandbox
 
 
-def _problems(
+def _plan_and_approval_problems(
     label: str,
     driver: Plans,
     unit: ResolvedUnit,
@@ -222,6 +233,7 @@ def _problems(
     run_plan: Callable[[UnitContext], PlanOutcome],
     apply: Callable[[UnitContext], object],
 ) -> list[str]:
+    """Plan twice, then call `apply` with an approval for another change. `label` is "plan" or "teardown plan"."""
     before = _file_digests(trial.checkout)
     planned, problems = trial.run(run_plan)
     if isinstance(planned, Failed):
@@ -256,7 +268,7 @@ def _document_problems(
         return AwaitingApproval(submitted.digest)
 
     def submit(context: UnitContext) -> object:
-        context.check_plan = stop
+        context.check_plan = stop  # `context.confirm` calls this with the plan that the driver is about to apply.
         return apply(context)
 
     trial.run(submit, approved_digest=_UNMATCHED_DIGEST)
@@ -303,7 +315,7 @@ def _step_leaks(unit: ResolvedUnit, sandbox: Trial, step: TrialStep) -> list[str
     problems += [f"passes a secret to {program} as an argument" for program in dict.fromkeys(programs)]
     if any(masker.reveals(line) for line in context.shown):
         problems.append("prints a secret before it is masked")
-    problems += [f"returns a secret in {name}" for name in _fields_with(masker, outcome)]
+    problems += [f"returns a secret in {name}" for name in _fields_with_secrets(masker, outcome)]
     return [f"{problem} (during {step.name})" for problem in problems]
 
 
@@ -311,13 +323,13 @@ def _is_sensitive(unit: ResolvedUnit, name: str) -> bool:
     return name in unit.outputs and unit.outputs[name].sensitive
 
 
-def _fields_with(masker: Masker, outcome: object) -> Iterator[str]:
+def _fields_with_secrets(masker: Masker, outcome: object) -> Iterator[str]:
     if is_dataclass(outcome) and not isinstance(outcome, type):
         fields: dict[str, Any] = asdict(outcome)
         yield from (name for name, value in fields.items() if masker.reveals(value))
 
 
-def _files_with(masker: Masker, directory: Path) -> Iterator[Path]:
+def _files_with_secrets(masker: Masker, directory: Path) -> Iterator[Path]:
     for path in sorted(entry for entry in directory.rglob("*") if entry.is_file()):
         with suppress(OSError):
             if masker.reveals(path.read_bytes().decode("utf-8", "replace")):
