@@ -1,8 +1,20 @@
-"""Report the runner's variables that a unit does not receive, if they would have changed its result.
+"""Report the runner's environment variables that a unit does not receive, if they could have changed its result.
 
-A variable that selects a cluster or account is a warning for every kind. A driver can add its tool's own variables, and
-stop the unit for them. Any other variable is reported only if a failed tool's output names it. Messages never contain a
-variable's value.
+The *runner* is the machine on which nyl runs. Apart from basics such as PATH, a unit receives only the variables listed
+in its `spec.env`, or in `runner.variables` in nyl.toml. The others are *withheld*. That can go unnoticed:
+
+    $ export KUBECONFIG=staging.yaml
+    $ nyl reconcile -e dev             # kubectl does not receive KUBECONFIG, and deploys to the default cluster
+
+The checks run in this order:
+
+1. Before a unit starts, its driver's optional `check_before_start` method receives a `Start`, and returns a `Preflight`
+   with the withheld variables that matter to its tool. Only these can stop a unit. Scripts use `withheld_from_script`.
+2. For every unit kind, `withheld_targets` finds the variables that select a cluster or account.
+3. If the unit fails, `withheld_in_output` finds any other variable that the tool's output mentions.
+
+Each finding is a `Withheld`, to which `Choices` adds advice. `database_warnings` is a separate check for a whole
+environment. Messages never contain a variable's value.
 """
 
 import re
@@ -41,6 +53,7 @@ _TARGETS = {
     "an Azure subscription": ("ARM_SUBSCRIPTION_ID", "AZURE_SUBSCRIPTION_ID", "AZURE_CONFIG_DIR"),
     "a container engine": ("DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"),
 }
+"""The variables that select where a tool deploys, grouped by the words that a warning uses for that target."""
 _DATABASES = ("DATABASE_URL", "PGHOST", "PGDATABASE", "PGSERVICE", "MYSQL_HOST")
 _CREDENTIALS = (
     *("AWS_ACCESS_KEY_ID", "AWS_ROLE_ARN", "AWS_SHARED_CREDENTIALS_FILE"),
@@ -48,14 +61,17 @@ _CREDENTIALS = (
     *("GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_IMPERSONATE_SERVICE_ACCOUNT"),
 )
 _SHAREABLE = frozenset(name for names in _TARGETS.values() for name in names if name not in _CREDENTIALS)
-"""The variables for which a warning suggests `runner.variables`."""
+"""The variables that a warning may suggest passing to every unit."""
 _KUBECONFIGS = frozenset({"KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS"})
 PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "invoke")
 """The Terraform options with which a plan leaves out part of the configuration."""
 SCOPE = (*PARTIAL, "replace", "destroy")
-"""The options that choose a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
+"""The Terraform options that select a plan's changes. `apply` accepts them with a saved plan, but ignores them."""
 STOPPING = (*SCOPE, "var", "var-file", "state", "backend-config", "from-module")
-"""The options without which Terraform would make other changes, or use another state."""
+"""The options that stop a Terraform unit if they are in a withheld `TF_CLI_ARGS` variable.
+
+Without them, Terraform would make other changes than the user intended, or use another state.
+"""
 _BOOLEAN_OPTIONS = ("refresh-only", "destroy", "allow-deferral", "refresh", "upgrade", "migrate-state")
 _FALSE_VALUES = ("0", "f", "false")
 _DEFAULTS = {
@@ -68,12 +84,15 @@ _DEFAULTS = {
     "DOCKER_HOST": "unix:///var/run/docker.sock",
     "KUBECONFIG": "{home}/.kube/config",
 }
-"""The values that the tools also use without the variable."""
+"""The tools' defaults. Withholding a variable that is set to its default has no effect."""
 _FROM_LOGIN_ACTIONS = (
     *("AWS_ACCESS_KEY_ID", "CLOUDSDK_AUTH_CREDENTIAL_FILE_OVERRIDE", "CLOUDSDK_CORE_PROJECT"),
     *("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_CLOUD_PROJECT"),
 )
-"""Exported to the whole job. A GitHub-hosted runner has no other account that a tool could use instead."""
+"""The variables that actions such as `configure-aws-credentials` export to a whole job.
+
+They cause no warning on a GitHub-hosted runner, which has no other account that a tool could use by mistake.
+"""
 _VARIABLE_NAME = re.compile(r"\b[A-Z][A-Z0-9_]{5,}\b(?!=)")
 """Matches a name of at least six characters in a tool's output, such as `CDN_TOKEN`.
 
@@ -83,13 +102,14 @@ assignment there, as make and `set -x` do.
 
 
 class UnitOperation(Enum):
-    """What a unit is started for."""
+    """The operation for which a unit is started."""
 
     PLAN = auto()
     """Any operation that only reads, including a drift check."""
     EXECUTE = auto()
     TEARDOWN = auto()
     NATIVE = auto()
+    """`nyl exec`, which runs the unit's tool with the user's arguments."""
 
 
 class Withheld(Struct, frozen=True):
@@ -98,8 +118,9 @@ class Withheld(Struct, frozen=True):
     variable: str
     problem: str
     stops: bool = False
+    """Whether the unit fails before it starts. Otherwise `problem` is a warning."""
     alternative: str = ""
-    """How to get the variable's effect, if not by listing it."""
+    """Advice that replaces the usual "add it to `spec.env.optional`"."""
 
     @classmethod
     def that(cls, variable: str, effect: str, *, stops: bool = False, alternative: str = "") -> "Withheld":
@@ -108,18 +129,18 @@ class Withheld(Struct, frozen=True):
 
 
 class Start(Struct, frozen=True):
-    """The facts that a driver's optional `check_before_start` method receives."""
+    """A unit that is about to start, as passed to its driver's `check_before_start` method."""
 
     spec: Mapping[str, Any]
     runner: Mapping[str, str]
-    """The result of `runner_variables`."""
+    """The runner's non-empty variables, passed or withheld, except those that the unit's `spec.env` overrides."""
     operation: UnitOperation
     arguments: Sequence[str] = ()
-    """The arguments of a native command."""
+    """The tool's arguments in `nyl exec`."""
     secrets: tuple[str, ...] = ()
-    """The variables that the unit requests and that GitHub secrets supply, even if they are empty in this job."""
+    """The variables that the unit requests and that come from GitHub secrets, even if they are empty in this job."""
     lacking: tuple[str, ...] = ()
-    """The result of `withheld_secrets`."""
+    """The GitHub secrets that the unit receives when it is deployed, but not in this job, such as a plan job."""
 
     @classmethod
     def of(
@@ -131,13 +152,16 @@ class Start(Struct, frozen=True):
         declared: Collection[str],
         receipt: ReceiptFacts | None,
     ) -> "Start":
-        """Collect the facts for a unit. `declared` has the names of all variables that GitHub secrets supply."""
+        """Describe a unit's start. `declared` lists all variables that come from GitHub secrets."""
         secrets = requested_variables(spec, declared)
         lacking = withheld_secrets(spec, environ, declared, receipt)
         return cls(spec, runner_variables(spec, environ), operation, arguments, secrets, lacking)
 
     def failure(self, unused: Collection[str]) -> Failed | None:
-        """Return a failure if the tool would use a default or an empty value in place of a secret."""
+        """Return a failure if a secret is lacking, because the tool would use a default or an empty value instead.
+
+        `unused` lists the secrets that the tool does not read, as reported in `Preflight.unused`.
+        """
         missing = [f"environment variable {name} is not set in this job" for name in self.lacking if name not in unused]
         return Failed(FailureCategory.CREDENTIALS, True, "; ".join(missing), started=False) if missing else None
 
@@ -153,14 +177,14 @@ class Preflight(Struct, frozen=True):
 
 
 class Choices(Struct, frozen=True):
-    """The limits on how the user can pass a variable to a unit."""
+    """Advises the user on a withheld variable. The fields determine which fixes are possible for the unit."""
 
     is_editable: bool = True
-    """False for a recorded spec."""
+    """False if the unit runs with a spec that is recorded in nyl's state, which the user cannot edit."""
     admitted: Sequence[str] = ("*",)
-    """The environment's `spec.admission.passthrough`."""
+    """Globs of the variables that a unit may request, from the environment's `spec.admission.passthrough`."""
     inherits_env: bool = False
-    """Whether the unit's `env` is the default for its kind."""
+    """Whether the unit's `spec.env` is its kind's default from nyl.toml, which a new `spec.env` would replace."""
 
     @classmethod
     def of(cls, unit: RenderedUnit, environment: Environment, config: ProjectConfig) -> "Choices":
@@ -170,7 +194,7 @@ class Choices(Struct, frozen=True):
         return cls(True, environment.admission.passthrough, inherits_env)
 
     def fix(self, withheld: Withheld) -> str:
-        """Return how to run with the variable, and how to run without it."""
+        """Return advice on how to pass the variable to the unit, and how to run without it."""
         if not self.is_editable:
             return "to run without it, unset it; the unit's recorded `spec.env` cannot be edited"
         listing = "add it to `spec.env.optional`, commit, and keep it set for the next run"
@@ -185,7 +209,7 @@ class Choices(Struct, frozen=True):
 
     def warning(self, withheld: Withheld) -> Diagnostic:
         """Return the warning for a variable that does not stop the unit."""
-        # `runner.variables` would bypass the environment's `admission`.
+        # `runner.variables` bypasses the environment's `admission`, so suggest it only for an admitted variable.
         if withheld.variable in _SHAREABLE and covers(self.admitted, withheld.variable):
             fix = f"to pass {withheld.variable} to every unit, add it to `runner.variables` in nyl.toml"
             if self.is_editable:
@@ -213,7 +237,7 @@ def withheld_targets(
 ) -> Iterator[Withheld]:
     """Yield the withheld variables that select a cluster or account, unless the unit selects its own.
 
-    `machine` has the names in `runner.variables`, which every unit receives.
+    `machine` is the setting `runner.variables`, which lists the variables that every unit receives.
     """
     runner = runner_variables(spec, environ)
     env = spec.get("env", {})
@@ -231,6 +255,7 @@ def _effective_selectors(names: Collection[str], assigned: set[str]) -> Collecti
         return names
     kubeconfigs = _KUBECONFIGS.intersection(names)
     if assigned.isdisjoint(kubeconfigs):
+        # The unit selects its own target. But a context, as in KUBE_CTX, is still looked up in a kubeconfig file.
         return kubeconfigs
     return ()
 
@@ -238,9 +263,10 @@ def _effective_selectors(names: Collection[str], assigned: set[str]) -> Collecti
 def database_warnings(
     environment: str, units: Iterable[RenderedUnit], environ: Mapping[str, str], machine: Collection[str]
 ) -> Iterator[Diagnostic]:
-    """Warn before a script's first run if the runner selects a database, but none of the environment's units does.
+    """Warn if the runner sets a variable such as DATABASE_URL, but no unit of the environment receives any of them.
 
-    Most scripts use no database, so one unit that lists any such variable is enough.
+    Call this before a script's first run. Most scripts use no database, so there is no warning for individual units.
+    `machine` is the setting `runner.variables`.
     """
     exported = [name for name in _DATABASES if environ.get(name)]
     if not exported:
@@ -262,14 +288,14 @@ def database_warnings(
 
 
 def withheld_in_output(output: str, withheld: Collection[str], environ: Mapping[str, str]) -> Iterator[Withheld]:
-    """Yield the withheld variables that a failed tool's output names, as in `CDN_TOKEN: parameter not set`."""
+    """Yield the withheld variables that a failed tool's output mentions, as in `CDN_TOKEN: parameter not set`."""
     for name in dict.fromkeys(_VARIABLE_NAME.findall(without_colours(output))):
         if name in withheld and environ[name] and not name.startswith("NYL_"):
             yield Withheld.that(name, "is set and appears in the error")
 
 
 def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:
-    """Yield the withheld variables that would have narrowed or redirected Terraform, in case a script runs it."""
+    """Yield a withheld TF_WORKSPACE, or TF_CLI_ARGS with an option such as -target, in case a script runs Terraform."""
     for name, value in sorted(start.runner.items()):
         if name in received:
             continue
@@ -283,7 +309,10 @@ def withheld_from_script(start: Start, received: Mapping[str, str]) -> Iterator[
 
 
 def options_in(arguments: str) -> dict[str, bool]:
-    """Return the options in a `TF_CLI_ARGS` variable by name, with False for a switch that is turned off."""
+    """Return the options in a `TF_CLI_ARGS` variable, and whether each is enabled.
+
+    For example, `-target=db -refresh=false` returns `{"target": True, "refresh": False}`.
+    """
     options = {}
     for word in _split(arguments):
         if match := re.fullmatch(r"--?([\w-]+)(?:=(.*))?", word, re.DOTALL):

@@ -1,8 +1,16 @@
-"""Find the files that a Command's steps name, and compare them between two commits.
+"""Guess which files a Command's steps use, and compare those files between two commits.
 
-This is a guess. It finds files by their names in shell scripts and Makefiles, and by local imports in Python,
-JavaScript, TypeScript and Ruby. It misses those that Go, Ansible or another tool loads, and can miss a computed path.
-A case that it misses calls for `files`, or for passing the helper as an argument of the step.
+    command: ./up.sh       # up.sh reads env/$NAME.json
+    teardown: ./down.sh    # so does down.sh
+    files: [up.sh]
+
+If a commit corrects `down.sh`, the unit does not run again, but its teardown should use the correction. If that commit
+also edits `env/dev.json`, the new teardown could delete resources that `command` never deployed.
+`NamedFiles.changes_since` distinguishes these cases. `command_paths` examines only the command line of a single step.
+
+A step *names* a file if the path appears in its command line, or in a script that it names. That covers shell scripts,
+Makefiles, and local imports in Python, JavaScript, TypeScript and Ruby. It misses the files that Go, Ansible or another
+tool loads, and can miss a computed path. The user must then list the file in `spec.files`, or pass it as an argument.
 
 Execution keys never depend on these results, because a script can also read files that it does not name.
 """
@@ -30,21 +38,22 @@ _IMPLIED_FILES = {
     "task": ("Taskfile.yml", "Taskfile.yaml"),
     **dict.fromkeys(("npm", "pnpm", "yarn"), ("package.json",)),
 }
+"""The files that a program reads by default."""
 _DIRECTORY_OPTIONS = ("-C", "--directory", "--prefix")
 _OPERATORS = "();|&\n"
 _SCRIPT_SUFFIXES = (".sh", ".bash", ".zsh", ".mk", ".py", ".rb", ".pl", ".js", ".mjs", ".ts")
 _SHELL_SUFFIXES = ("", ".sh", ".bash", ".zsh")
 _COMMENT = re.compile(r"(^|\s)#.*")
 _COMPUTED_DIRECTORY = re.compile(r"""(\$\w+|[})"'])(?<![\s=(]["'])/""")
-"""The start of a path such as `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`."""
+"""Matches the last part of the directory in `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`, including the slash."""
 _VARIABLE = re.compile(r"\$|\b[A-Z][A-Z0-9_]+\b")
 _PATH_WORD = re.compile(r"[\w./@+-]+")
 _MAIN_MODULE = re.compile(r"python[\d.]*\s+-m\s+([\w.]+)")
 _IMPORT = re.compile(r"^[ \t]*from \.*([\w.]*) import (\([^)]*|.*)", re.MULTILINE)
 _SUBSTITUTION = re.compile(r"""((?<=/)")?(\$\w+|\$?\{[^{}\s"]*\}|%s|\)(?="?/))"?""")
-"""A variable, a placeholder, or the end of a command that prints a directory."""
+"""Matches `$NAME`, `${NAME}`, `{name}`, `%s`, or the `)` in `$(pwd)/file`, along with the quotes in `env/"$NAME"`."""
 _COMPUTED = "**"
-"""Replaces a substitution. It matches the same names as a script's own `*`."""
+"""Replaces a substitution in a pattern. It matches like `*`, but can be distinguished from a script's own `*`."""
 _BARE_SUFFIX = re.compile(r"^(?=\.\w+$)")
 """Matches the start of a bare suffix, as in `name + ".json"`, where `*` is inserted to get `*.json`."""
 _GLOB_WORD = re.compile(r"[\w./@+*-]+")
@@ -52,7 +61,7 @@ _WILDCARD_OR_VARIABLE = re.compile(r"[*?\[{$]")
 
 
 class StepChanges(Struct, frozen=True):
-    """How the files of a current unit's `verify` and `teardown` steps differ from those of its recorded commit."""
+    """How the files of a current unit's `verify` and `teardown` steps differ from the commit in nyl's state."""
 
     changed: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
@@ -62,14 +71,15 @@ class StepChanges(Struct, frozen=True):
 
     @property
     def is_safe_update(self) -> bool:
-        """Whether the steps have new files, and those apply to the deployed resources."""
+        """Whether the steps' files changed, and can be used with the resources that are already deployed."""
         return bool(self.changed) and not (self.missing or self.undeployed)
 
 
 class NamedFiles(Struct, frozen=True, dict=True):
-    """The paths that a Command's steps name in a commit, directly or through their scripts.
+    """The paths that a Command's steps name in the commit `tree`, directly or through their scripts.
 
-    `project` is the project directory, and `declared` are the files of `spec.files`. Paths start at the root.
+    `project` is the project directory, and `declared` are the files of `spec.files`. Both start at the repository root.
+    Any word may be a path, so most *paths* in this class do not exist. Those that do are called *files*.
     """
 
     spec: Mapping[str, Any]
@@ -86,14 +96,14 @@ class NamedFiles(Struct, frozen=True, dict=True):
 
     @property
     def step_lines(self) -> tuple[str, ...]:
-        """The lines that may read a variable, in the files that `verify` or `teardown` may use."""
+        """The lines that may read an environment variable, in the files that `verify` or `teardown` may use."""
         # A tool such as `docker compose` reads a declared file without naming it.
         configuration = (file for file in self._tracked_files(self.declared) if not self._is_script(file))
         return self._variable_lines({*self._verify_and_teardown_paths, *configuration})
 
     @property
     def command_lines(self) -> tuple[str, ...]:
-        """The lines that may read a variable, in the files that `command` uses."""
+        """The lines that may read an environment variable, in the files that `command` uses."""
         return self._variable_lines(self._command_paths)
 
     def changes_since(self, recorded: SourceTree) -> StepChanges:
@@ -106,16 +116,18 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return StepChanges(changed, missing, tuple(sorted(undeployed)))
 
     def _variable_lines(self, paths: Iterable[str]) -> tuple[str, ...]:
+        # `parse` caches its results on disk under this name. Raise the number when the parser's output changes.
         lines_by_file = self.tree.parse("variable-lines/2", self._tracked_files(paths), _variable_lines)
         return tuple(line for lines in lines_by_file.values() for line in lines)
 
     def _changed_shared_files(self, recorded: SourceTree) -> set[str]:
-        """Return the changed files that `command` and `teardown` may both reach through a directory or a pattern."""
+        """Return the changed files that `teardown` may read and that match a directory or glob in `command`."""
         if "teardown" not in self.spec:
             return set()
         teardown, _ = teardown_step(self.spec)
         step_scripts = set(filter(self._is_script, self._tracked_files(self._verify_and_teardown_paths)))
         changed = self.tree.remember(("changed-since", recorded), lambda tree: _changed_files(recorded, tree))
+        # The teardown reads the files that match its globs, and the files that its scripts name.
         on_command_line = self._named_in_command_line(teardown)
         teardown_paths = self._follow_scripts(on_command_line)
         only_in_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(on_command_line))
@@ -135,11 +147,13 @@ class NamedFiles(Struct, frozen=True, dict=True):
         scripts = filter(self._may_be_script, self._tracked_files(named_paths))
         for script, script_patterns in self.tree.parse("script-patterns/2", scripts, _script_patterns).items():
             patterns |= self._candidate_paths(script_patterns, posixpath.dirname(script))
+        # `cd ops && ./down.sh` mentions `ops` to run a script there, which does not mean that it reads all of `ops`.
         script_directories = {str(parent) for script in step_scripts for parent in PurePosixPath(script).parents}
         patterns = set(map(posixpath.normpath, patterns)) - script_directories
         computed_patterns = {pattern for pattern in patterns if _COMPUTED in pattern}
         matched = set()
         for file in files:
+            # Only a computed path counts as reading a script: `. env/$NAME.sh` may, but `chmod +x *.sh` does not.
             applicable = computed_patterns if file in step_scripts else patterns
             if any(_matches_file_or_parent(pattern, file) for pattern in applicable):
                 matched.add(file)
@@ -183,6 +197,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
 
     def _named_in_script(self, script: str, words: Sequence[str]) -> set[str]:
         suffix = posixpath.splitext(script)[1]
+        # Any word may be an import, such as `ops.down` for `ops/down.py`, or `./config` for `./config.js`.
         stems = [word.replace(".", "/") for word in words] if suffix == ".py" else words
         modules = [stem + ending for ending in self._module_endings(suffix) for stem in stems]
         return self._candidate_paths([*words, *modules], posixpath.dirname(script))
@@ -245,7 +260,7 @@ def named_directory(tree: SourceTree, word: str, directory: str) -> str | None:
     path = tree.resolve(posixpath.join(directory, word)).path
     if path is None:
         return None
-    # A directory that contains only a file such as `.gitkeep` receives the command's results.
+    # A directory that contains only a file such as `.gitkeep` is for the command's results, and is not an input.
     has_sources = any(not posixpath.basename(file).startswith(".") for file, _ in tree.entries.under(path))
     return path if has_sources else None
 
@@ -271,6 +286,7 @@ def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
 
 
 def _script_paths(script: str, directory: str) -> Iterator[str]:
+    """Yield the paths that each command of an inline shell script may refer to, following any `cd`."""
     text = _COMMENT.sub(r"\1", script.replace("\\\n", ""))
     lexer = shlex.shlex(f"{text}\n", posix=True, punctuation_chars=f"{_OPERATORS}<>")
     lexer.whitespace = " \t\r"
@@ -326,6 +342,7 @@ def _script_patterns(content: bytes) -> list[str]:
 def _patterns(text: str) -> list[str]:
     """Return a script's words with `**` for each computed part, such as `env/**.json` for `env/$NAME.json`."""
     words = _GLOB_WORD.findall(_SUBSTITUTION.sub(_COMPUTED, _COMMENT.sub(r"\1", text)))
+    # Treat `$HERE/lib.sh` as the relative path `lib.sh`, and skip words that are only punctuation or wildcards.
     relative = (re.sub(r"^\*+/", "", word) for word in words if re.search(r"\w", word))
     return sorted({f"{word}*" if word.endswith("/") else _BARE_SUFFIX.sub("*", word) for word in relative})
 

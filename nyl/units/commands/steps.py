@@ -1,7 +1,11 @@
 """Run a project's programs, exchange data with them and interpret their exit status.
 
-These are the steps of a Command, project-level programs such as the secrets command, and fingerprints, whose output
-decides whether a unit must run again.
+A *step* is a field of a Command that contains a program, such as `command: ./deploy.sh` or `verify: [make, check]`.
+`arguments` turns a step into an argument list, and `run_step` runs that with the files in `StepFiles`. Then
+`step_failure`, or `interruption_failure` for a step without side effects, interprets the result.
+
+`fingerprint` runs a step whose output decides whether a unit must run again. `ProjectPrograms` runs the programs that
+belong to no unit, such as the secrets command.
 """
 
 import errno
@@ -129,6 +133,7 @@ def run_step(
     variables = {**defaults, **context.variables, **files.variables(unit.environment, unit.name)}
     # Other kinds run their fingerprints here too, and may give the field another meaning.
     directory = unit.spec.get("workingDir") if unit.kind == "Command" else None
+    # The conversion through bytes lets a non-ASCII name work under an ASCII locale.
     cwd = context.located(os.fsdecode(directory.encode())) if directory else None
     if cwd is not None and is_partial(unit.spec):
         cwd.resolve().mkdir(parents=True, exist_ok=True)  # It is missing if none of its files was checked out.
@@ -139,7 +144,7 @@ def run_step(
 
 
 def warn_about_killed_processes(context: ExecutionContext, program: str, result: ToolResult) -> None:
-    """Warn if a program left processes running, which would have survived it in a shell."""
+    """Warn if nyl killed a program's background processes. Run from a shell, they would have kept running."""
     if result.killed_children:
         context.warn(
             f"nyl killed the background processes that were still running when {program} exited.",
@@ -149,12 +154,12 @@ def warn_about_killed_processes(context: ExecutionContext, program: str, result:
 
 
 def is_partial(spec: Mapping[str, Any]) -> bool:
-    """Return whether a Command runs in a partial checkout."""
+    """Return whether a Command's checkout contains only the files that it needs, instead of the whole commit."""
     return spec.get("checkout") == "files"
 
 
 def with_script_file(argv: Sequence[str], directory: Path) -> Sequence[str]:
-    """Return the result of `arguments` ready to run, with any script that needs a file written to `directory`."""
+    """If `argv` ends with a script that needs a file, write it to `directory` and replace its text with the path."""
     if not isinstance(argv, _ScriptCall):
         return argv
     script = directory / "nyl-script"
@@ -164,6 +169,11 @@ def with_script_file(argv: Sequence[str], directory: Path) -> Sequence[str]:
 
 def arguments(step: Any) -> tuple[str, ...]:
     """Return a step's argument list. A string is a script for the interpreter in its shebang, or for `sh`.
+
+        [make, deploy]       ->  make deploy
+        SCRIPT               ->  sh -ec SCRIPT
+        #!/bin/bash ...      ->  /bin/bash -ec SCRIPT bash
+        #!/bin/python3 ...   ->  /bin/python3 SCRIPT        (pass this to `with_script_file` before running it)
 
     Shells always get `-e`, so that adding a shebang does not hide a failing command.
     """
@@ -177,6 +187,7 @@ def arguments(step: Any) -> tuple[str, ...]:
     shell_call = (*(word for word in interpreter if word not in ("-", "--")), "-ec", step)
     if program == program_name:
         return shell_call
+    # The word after the script sets `$0`. With `bash` instead of `/bin/bash`, `dirname "$0"` is the working directory.
     return (*shell_call, program_name)
 
 
@@ -201,7 +212,7 @@ def step_failure(program: str, result: ToolResult, timeout: timedelta, retryable
 
 
 def timeout_advice(result: ToolResult) -> str:
-    """Return the ending for the reason of a timeout, which a plain retry would only repeat, or ''."""
+    """Return advice to append to a timeout's message, because a plain retry would time out again. Otherwise ''."""
     return "; if it needs longer, raise the unit's `timeout` before you retry" if result.timed_out else ""
 
 
@@ -251,7 +262,7 @@ def fingerprint(
 ) -> str:
     """Return the digest of a fingerprint program's stdout. Raises NylError(FINGERPRINT_FAILED, RUN_CANCELLED).
 
-    The context must not contain secrets. Its deadline and sink are replaced.
+    The context must not contain secrets. This overwrites its `deadline`, and its `sink`, which receives the stderr.
     """
     tail: deque[str] = deque(maxlen=_FINGERPRINT_ERROR_LINES)
     context.deadline = time.monotonic() + limit.total_seconds()
@@ -339,6 +350,7 @@ def _discard_output(_data: bytes) -> None:
 
 
 def _start_problem(program: str, result: ToolResult) -> OSError | None:
+    """Return the error for a project program that did not start, failed or printed too much."""
     if result.timed_out:
         return TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT), program)
     if result.cancelled:

@@ -1,10 +1,15 @@
-"""Conformance checks for interruptions, plans and secret leaks.
+"""Conformance checks for a driver's handling of interruptions, plans and secrets.
 
-The interruption checks inject a fault into each of a driver's tool calls in turn. A plan must have no side effects and
-a stable digest, and a driver must not apply unapproved changes.
+* `check_interruptions` makes each of the driver's tool calls fail in turn. For example, if `terraform apply` is killed,
+  the driver must not return `Succeeded`, and its recovery policy must then complete the unit.
+* `planning_problems` checks that a plan is repeatable and has no side effects, and that an unapproved change is not
+  applied.
+* `find_secret_leaks` looks for secrets where nyl cannot mask or reject them, such as in command-line arguments, which
+  all local users can read, and in the shared cache directory.
 
-nyl masks tool output and messages, and never stores an output or artifact that contains a secret. It cannot protect
-secrets in command-line arguments, which all local users can read, or in the shared cache directory.
+A `Trial` is a test environment. `trial.run` calls the driver with a new context, and returns the outcome and any
+problems that it noticed. A *sandbox* is a trial in a temporary copy of the checkout. A `TrialStep` is one driver
+operation, such as `execute` or `verify`, and `step.ask` calls it. Each problem is a phrase about the driver.
 """
 
 import hashlib
@@ -65,7 +70,10 @@ class _InterruptionTest(Struct, frozen=True):
 def check_interruptions(
     driver: Driver, unit: ResolvedUnit, trial: Trial, tried: Callable[[str, ToolFault], bool]
 ) -> list[str]:
-    """Report unjustified outcomes and failed recoveries after injected faults."""
+    """Inject faults into the driver's tool calls, and report wrong outcomes and failed recoveries.
+
+    `tried` selects the combinations to test. It receives a step's name and a fault, such as a timeout.
+    """
     with trial.copied() as sandbox:
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
     if not isinstance(outcome, Succeeded):
@@ -122,7 +130,7 @@ def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[
 
 
 def _check_step(test: _InterruptionTest, step: TrialStep) -> list[str]:
-    """Inject every fault into every tool call. A step without side effects reuses one copy of the checkout."""
+    """Test one step. If it has side effects, each fault needs a new sandbox."""
     if step.has_effects:
         return _inject_faults(test, step, lambda: _open_sandbox(test, step))
     with _open_sandbox(test, step) as sandbox:
@@ -132,6 +140,7 @@ def _check_step(test: _InterruptionTest, step: TrialStep) -> list[str]:
 def _inject_faults(
     test: _InterruptionTest, step: TrialStep, open_sandbox: Callable[[], AbstractContextManager[Trial]]
 ) -> list[str]:
+    """Run a step repeatedly, with each fault in its first tool call, then with each in its second, and so on."""
     problems: list[str] = []
     tested_programs: set[str] = set()
     faults = [fault for fault in ToolFault if test.tried(step.name, fault)]
@@ -150,6 +159,7 @@ def _inject_faults(
                 if not errors:
                     errors = _check_recovery(test, step, fault, trace, sandbox)
             program = trace.tool[0]
+            # For example: "wrongly returns Succeeded when tool 2 of execute (terraform) is killed".
             problems += [f"{error} when tool {call_number} of {step.name} ({program}) {fault}" for error in errors]
         tested_programs.add(program)
     return problems
@@ -176,6 +186,7 @@ def _verification_confirms(test: _InterruptionTest, step: TrialStep, sandbox: Tr
     if not step.has_effects or Capability.VERIFY not in driver.capabilities(unit.spec):
         return False
     result, _ = sandbox.run(lambda context: verify(driver, unit, context, test.receipt))
+    # After a teardown the resources are missing, which verification reports as drift.
     expects_drift = step.name == "teardown"
     return isinstance(result, Verified) and result.drifted is expects_drift
 
@@ -183,7 +194,10 @@ def _verification_confirms(test: _InterruptionTest, step: TrialStep, sandbox: Tr
 def _check_recovery(
     test: _InterruptionTest, step: TrialStep, fault: ToolFault, trace: FaultTrace, sandbox: Trial
 ) -> list[str]:
-    """Apply the recovery policy, once per tool call."""
+    """Check that the driver's recovery policy completes a step after a fault.
+
+    Each tool call needs this check only once, so it runs only for the fault KILLED.
+    """
     is_permanent_failure = isinstance(trace.answer, Failed) and not trace.answer.retryable
     if fault is not ToolFault.KILLED or not step.has_effects or is_permanent_failure:
         return []
@@ -218,7 +232,7 @@ def _recover_teardown(test: _InterruptionTest, sandbox: Trial) -> list[str]:
 
 @contextmanager
 def _open_sandbox(test: _InterruptionTest, step: TrialStep) -> Iterator[Trial]:
-    """Copy the checkout, and execute the unit in it if the step requires that."""
+    """Copy the checkout, and execute the unit in it first if the step needs a deployed unit, as `verify` does."""
     with test.trial.copied() as sandbox:
         if step.executed:
             sandbox.run(lambda context: execute(test.driver, test.unit, context))
@@ -298,6 +312,7 @@ def _file_digests(directory: Path) -> dict[str, str]:
 
 
 def _step_leaks(unit: ResolvedUnit, sandbox: Trial, step: TrialStep) -> list[str]:
+    """Run a step, and look for secrets in its tools' arguments, the lines that it prints, and its outcome."""
     contexts: list[TrialContext] = []
 
     def call(context: TrialContext) -> object:
@@ -307,6 +322,7 @@ def _step_leaks(unit: ResolvedUnit, sandbox: Trial, step: TrialStep) -> list[str
     outcome, problems = sandbox.run(call)
     context = contexts[0]
     if isinstance(outcome, Succeeded):
+        # An output that is declared as sensitive is not a leak, but its value must not appear anywhere else.
         sensitive = {name: value for name, value in outcome.outputs.items() if _is_sensitive(unit, name)}
         context.masker.add_value(list(sensitive.values()))
         outcome = replace(outcome, outputs={name: outcome.outputs[name] for name in outcome.outputs.keys() - sensitive})
