@@ -40,9 +40,10 @@ _RESERVED_SECONDS = 5
 """The part of the unit's timeout that is left for the last queries."""
 _MAX_FAILED_QUERIES = 5
 _MAX_WARNINGS = 10
-_MAX_AGE = timedelta(minutes=10)
+_MAX_STATUS_AGE = timedelta(minutes=10)
 """The age up to which a status is recent. It covers two of Argo CD's default refresh intervals, and clock skew."""
-_MAX_AGE_IN_INTERVALS = 3
+_MAX_STATUS_AGE_IN_INTERVALS = 3
+"""If Argo CD is configured with a long refresh interval, a status is recent for this many intervals."""
 _REFRESH_SECONDS = 30
 """The time that a verification waits for Argo CD to refresh an old status."""
 _REPEAT_REFRESH_SECONDS = 30
@@ -71,7 +72,7 @@ def await_rollout(
         return {}
     if rollout.state is State.FAILED:
         failures = [finding for finding in rollout.findings if finding.state is State.FAILED]
-        _report(unit, context, failures, State.FAILED)
+        _warn_of_findings(unit, context, failures, State.FAILED)
         return {HEALTHY: "fail"}
     if rollout.state is State.HEALTHY:
         # A job that reaches only Argo CD must still deploy, so Argo CD's verdict is recorded.
@@ -79,10 +80,12 @@ def await_rollout(
             _warn(unit, context, obstacle)
         return {HEALTHY: "pass"}
     if context.cancellation.cancelled:
-        _report(unit, context, rollout.findings, State.FAILED, "the run was cancelled")
+        _warn_of_findings(unit, context, rollout.findings, State.FAILED, "the run was cancelled")
         return {}
-    timeout = f"the unit's `timeout` of {format_duration(unit.timeout)} is over" if rollout.state.is_awaited else ""
-    _report(unit, context, rollout.findings, State.PROGRESSING, timeout)
+    ending = ""
+    if rollout.state.is_awaited:  # Argo CD could still have finished, so the wait timed out.
+        ending = f"the unit's `timeout` of {format_duration(unit.timeout)} is over"
+    _warn_of_findings(unit, context, rollout.findings, State.PROGRESSING, ending)
     return {HEALTHY: "fail"} if rollout.state.fails_at_timeout else {}
 
 
@@ -95,19 +98,18 @@ def verify_rollout(
             rollout = watch.check(_last_query_time(context))
     except (QueryFailed, NylError) as error:
         _warn(unit, context, _obstacle(error))
-        return Verified(False, health="unknown")
-    _report(unit, context, rollout.findings, State.DEGRADED)
+        return Verified(drifted=False, health="unknown")
+    _warn_of_findings(unit, context, rollout.findings, State.DEGRADED)
     if rollout.state is State.HEALTHY:
         if obstacle := watch.inspector.failed_query() or watch.inspector.missing_access():
             _warn(unit, context, obstacle)
-        return Verified(False, health="healthy", attestations={HEALTHY: "pass"})
+        return Verified(drifted=False, health="healthy", attestations={HEALTHY: "pass"})
     if rollout.state >= State.DEGRADED:
-        return Verified(False, health="degraded", attestations={HEALTHY: "fail"})
-    # Pods restart and scale in normal operation, which must not restart a soak time.
-    doubts = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
-    is_revoked = any(finding.application not in watch.possibly_idle for finding in doubts)
+        return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
+    unconfirmed = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
+    is_revoked = any(finding.application not in watch.possibly_idle for finding in unconfirmed)
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"
-    return Verified(False, health=health, revoked=(HEALTHY,) if is_revoked else ())
+    return Verified(drifted=False, health=health, revoked=(HEALTHY,) if is_revoked else ())
 
 
 class _Watch:
@@ -123,7 +125,7 @@ class _Watch:
         start: datetime,
         application_set: ApplicationSet | None = None,
     ) -> None:
-        self._set = application_set
+        self._application_set = application_set
         self._kubectl = kubectl
         self.inspector = inspector
         self._target = target
@@ -132,13 +134,16 @@ class _Watch:
         self._start = start
         self._applications = published_applications(published)
         self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
-        self._fetched: dict[str, bool] = {}
-        self._matches: dict[tuple[str, str], bool] = {}
+        self._is_fetched: dict[str, bool] = {}
+        self._is_same_directory: dict[tuple[str, str], bool] = {}
+        """The results of `_has_published_directory`, by commit and directory."""
         self._next_refresh: dict[tuple[str, bool], float] = {}
-        self._first_seen: dict[str, datetime | None] = {}
-        self._renewed: set[str] = set()
-        self._interval = timedelta()
-        self._is_generated = False
+        self._first_status_time: dict[str, datetime | None] = {}
+        self._refreshed_as_stale: set[str] = set()
+        self._argocd_interval = timedelta()
+        """Argo CD's own refresh interval. It stays zero unless nyl cannot request a refresh."""
+        self._is_set_up_to_date = False
+        """Whether a preview's ApplicationSet has created exactly the published Applications."""
         self._shown_causes: set[str] = set()
         self.possibly_idle: set[str] = set()
         """The Applications with an old status that the role can neither refresh nor compare with Argo CD's interval."""
@@ -146,39 +151,43 @@ class _Watch:
     def wait(self, until: float) -> Rollout:
         """Poll until there is a result, a person must act, or the time is over. Raises QueryFailed and NylError."""
         context = self._kubectl.context
+        application_set = self._application_set
         rollout = None
-        shown = ""
+        shown_progress = ""
         explain_at = time.monotonic() + _EXPLAIN_SECONDS
-        errors: list[Exception] = []
+        consecutive_errors: list[Exception] = []
         for _ in polls(context, until):
             try:
-                rollout, seen = self._look() if self._set is None else self._advance(self._set)
+                rollout, snapshot = (
+                    self._look_at_preview(application_set) if application_set is not None else self._look()
+                )
             except (QueryFailed, NylError) as error:
-                errors.append(error)
-                # An error in the first query is usually in the configuration, and a later one is usually brief.
-                if rollout is None or len(errors) == _MAX_FAILED_QUERIES:
+                consecutive_errors.append(error)
+                if rollout is None or len(consecutive_errors) == _MAX_FAILED_QUERIES:
                     raise
                 continue
-            errors.clear()
+            consecutive_errors.clear()
             # Until Argo CD has read the new commit, a failure may belong to an earlier attempt.
-            is_refreshing = self._refresh(rollout, seen.live) or _is_refreshing(rollout, seen.live)
+            is_refreshing = self._refresh_unhealthy(rollout, snapshot.live) or _is_refreshing(rollout, snapshot.live)
             if rollout.state is State.HEALTHY:
-                rollout = self._inspected(rollout, seen)
+                rollout = self._inspect_pods(rollout, snapshot)
                 if rollout.state is State.HEALTHY:
                     return rollout
                 self._show_causes(rollout)
                 continue
-            if not is_refreshing and not rollout.state.is_awaited:
+            if not is_refreshing and not rollout.state.is_awaited:  # The state is BLOCKED or FAILED.
                 break
-            if (progress := _progress(rollout, len(self._applications))) != shown:
-                show_progress(context, shown := progress)
+            progress = _progress_line(rollout, len(self._applications))
+            if progress != shown_progress:
+                shown_progress = progress
+                show_progress(context, progress)
             if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
                 self._show_causes(self.inspector.explain_early(rollout))
                 explain_at = time.monotonic() + _EXPLAIN_SECONDS
         assert rollout is not None
         # The timeout itself may interrupt one query. After more, the cluster is unreachable and the result unknown.
-        if len(errors) > 1:
-            raise errors[0]
+        if len(consecutive_errors) > 1:
+            raise consecutive_errors[0]
         return self.inspector.explain(rollout)
 
     def check(self, until: float) -> Rollout:
@@ -188,71 +197,71 @@ class _Watch:
         """
         context = self._kubectl.context
         for _ in polls(context, min(time.monotonic() + _REFRESH_SECONDS, until)):
-            rollout, seen = self._look()
-            if not self._renewed.intersection(seen.stale):
+            rollout, snapshot = self._look()
+            if not self._refreshed_as_stale.intersection(snapshot.stale):
                 break
         for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
-            inspected = self._inspected(rollout, seen)
+            inspected = self._inspect_pods(rollout, snapshot)
             if inspected.state >= State.DEGRADED or not any(each.is_undecided for each in inspected.findings):
                 break
             self._show_causes(inspected)
         return inspected
 
-    def _advance(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
-        """Look at a preview, and make Argo CD proceed to the published tree."""
-        if not self._is_generated:
+    def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
+        """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
+        if not self._is_set_up_to_date:
             application_set.refresh()
-        rollout, seen = self._look()
-        remaining = {name for name, each in seen.live.items() if each.metadata.deletion_timestamp is None}
-        self._is_generated = remaining == seen.revisions.keys() == set(map(str, self._applications))
-        application_set.stop_obsolete_syncs(seen.live, seen.revisions)
-        return rollout, seen
+        rollout, snapshot = self._look()
+        not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
+        with_published_source = snapshot.revisions.keys()
+        published = set(map(str, self._applications))
+        self._is_set_up_to_date = not_deleted == published and with_published_source == published
+        application_set.stop_obsolete_syncs(snapshot.live, snapshot.revisions)
+        return rollout, snapshot
 
     def _look(self) -> tuple[Rollout, ClusterSnapshot]:
         sources = {str(application): application.source for application in self._applications}
-        live = self._read(sources)
+        live = self._read_applications(sources)
         own = {name: live[name] for name, source in sources.items() if name in live and live[name].source == source}
-        revisions = {
-            name: [commit for commit in application.commits if self._is_published(commit, sources[name].path)]
-            for name, application in own.items()
-        }
-        seen = ClusterSnapshot(live, revisions, self._renew(own))
-        judge = judge_rollout if self._set is None else judge_preview
-        return judge(self._applications, seen), seen
+        revisions = {}
+        for name, application in own.items():
+            directory = sources[name].path
+            revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
+        stale = self._refresh_stale(own)
+        snapshot = ClusterSnapshot(live, revisions, stale)
+        judge = judge_rollout if self._application_set is None else judge_preview
+        return judge(self._applications, snapshot), snapshot
 
-    def _read(self, names: Collection[str]) -> Mapping[str, LiveApplication]:
-        if self._set is not None:
-            return self._set.applications(names)
+    def _read_applications(self, names: Collection[str]) -> Mapping[str, LiveApplication]:
+        if self._application_set is not None:
+            return self._application_set.applications(names)
         return self._kubectl.read(names, self._catalog)
 
-    def _renew(self, live: Mapping[str, LiveApplication]) -> set[str]:
-        """Return the Applications whose status is too old, after requesting a refresh of each once.
-
-        A role that may not request one relies on Argo CD's own interval, which an installation can raise or disable.
-        """
+    def _refresh_stale(self, live: Mapping[str, LiveApplication]) -> set[str]:
+        """Return the Applications whose status is too old, after requesting one refresh of each."""
         stale = {name for name, application in live.items() if self._is_stale(name, application)}
-        names = stale - self._renewed - self.possibly_idle
-        if not names or self._kubectl.refresh(names):
-            self._renewed |= names
+        newly_stale = stale - self._refreshed_as_stale - self.possibly_idle
+        if not newly_stale or self._kubectl.refresh(newly_stale):
+            self._refreshed_as_stale |= newly_stale
             return stale
         interval = self._kubectl.refresh_interval(self._target.argocd.namespace)
         if interval is None:
-            self.possibly_idle |= names
+            self.possibly_idle |= newly_stale
             return stale
-        self._interval = interval
+        self._argocd_interval = interval
         return {name for name in stale if self._is_stale(name, live[name])}
 
     def _is_stale(self, name: str, application: LiveApplication) -> bool:
-        reconciled = application.status.reconciled_at
-        # A status that changed during this check is recent, whatever the two clocks show.
-        if self._first_seen.setdefault(name, reconciled) != reconciled or reconciled is None:
+        status_time = application.status.reconciled_at
+        first_status_time = self._first_status_time.setdefault(name, status_time)
+        if status_time is None or status_time != first_status_time:
             return False
-        age = self._start - reconciled
-        return age > _MAX_AGE and age / _MAX_AGE_IN_INTERVALS > self._interval
+        age = self._start - status_time
+        return age > _MAX_STATUS_AGE and age / _MAX_STATUS_AGE_IN_INTERVALS > self._argocd_interval
 
-    def _inspected(self, rollout: Rollout, seen: ClusterSnapshot) -> Rollout:
+    def _inspect_pods(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
         """Explain the findings, and look for a crash loop in the Applications that Argo CD reports as healthy."""
-        return self.inspector.explain(rollout, [seen.live[name] for name in rollout.healthy])
+        return self.inspector.explain(rollout, [snapshot.live[name] for name in rollout.healthy])
 
     def _show_causes(self, rollout: Rollout) -> None:
         for finding in rollout.findings:
@@ -261,35 +270,35 @@ class _Watch:
                 self._shown_causes.add(line)
                 show_progress(self._kubectl.context, line)
 
-    def _refresh(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
+    def _refresh_unhealthy(self, rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
         """Refresh the Applications that are not healthy yet, and return whether any refresh was requested.
 
-        Each is refreshed before the catalog has synced, and again after it has created their AppProjects. The refresh
-        is then repeated, because Argo CD can keep an outdated health for minutes, as it does after creating a CRD.
+        An Application is refreshed before the catalog has synced, and again once the catalog has created its
+        AppProject. The refresh is then repeated, because Argo CD can report an outdated health for minutes, as it
+        does after creating a CRD.
         """
         unhealthy = {finding.application for finding in rollout.findings}
         is_catalog_synced = self._catalog not in unhealthy
         own = {str(each) for each in self._applications if str(each) in live and live[str(each)].source == each.source}
         now = time.monotonic()
-        due_at = {name: self._next_refresh.get((name, is_catalog_synced)) for name in unhealthy & own}
-        names = {name for name, due in due_at.items() if due is None}
-        # A refresh postpones the result, so repeating it would delay the report of a failed sync.
-        if rollout.state.is_awaited:
-            names |= {name for name, due in due_at.items() if due is not None and due <= now}
-        self._next_refresh |= {(name, is_catalog_synced): now + _REPEAT_REFRESH_SECONDS for name in names}
+        names = set()
+        for name in unhealthy & own:
+            due = self._next_refresh.get((name, is_catalog_synced))
+            if due is None or (rollout.state.is_awaited and due <= now):
+                names.add(name)
+                self._next_refresh[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS
         return bool(names) and self._kubectl.refresh(names)
 
-    def _is_published(self, revision: str, directory: str) -> bool:
-        """Return whether a directory is the same at a revision as in the publication."""
-        if revision not in self._fetched:
+    def _has_published_directory(self, revision: str, directory: str) -> bool:
+        """Return whether a directory is the same at `revision` as in the published commit."""
+        if revision not in self._is_fetched:
             refs = self._published.place.refs
-            self._fetched[revision] = fetch_commit(refs.repository, refs, revision)
-        if self._fetched[revision] and (revision, directory) not in self._matches:
-            theirs, ours = (
-                self._reader.resolve(f"{each}:{directory}", "") for each in (revision, self._published.commit)
-            )
-            self._matches[revision, directory] = theirs == ours
-        return self._matches.get((revision, directory), False)
+            self._is_fetched[revision] = fetch_commit(refs.repository, refs, revision)
+        if self._is_fetched[revision] and (revision, directory) not in self._is_same_directory:
+            at_revision = self._reader.resolve(f"{revision}:{directory}", "")
+            as_published = self._reader.resolve(f"{self._published.commit}:{directory}", "")
+            self._is_same_directory[revision, directory] = at_revision == as_published
+        return self._is_same_directory.get((revision, directory), False)
 
 
 @contextmanager
@@ -315,22 +324,21 @@ def _is_refreshing(rollout: Rollout, live: Mapping[str, LiveApplication]) -> boo
     return any(REFRESH in live[name].metadata.annotations for name in names if name in live)
 
 
-def _progress(rollout: Rollout, total: int) -> str:
-    first = rollout.findings[0]
-    # Such a rollout rarely recovers without the fix, so a person who is watching need not wait for the timeout.
-    fix = f"; {first.obstacle.fix}" if first.state is State.UNSYNCED else ""
+def _progress_line(rollout: Rollout, total: int) -> str:
+    worst = rollout.findings[0]
+    fix = f"; {worst.obstacle.fix}" if worst.state is State.UNSYNCED else ""
     healthy = f"{len(rollout.healthy)} of {counted(total, 'Application')} healthy"
-    return f"Waiting for Argo CD ({healthy}): {first.obstacle.problem}{fix}"
+    return f"Waiting for Argo CD ({healthy}): {worst.obstacle.problem}{fix}"
 
 
-def _report(
+def _warn_of_findings(
     unit: ResolvedUnit,
     context: ExecutionContext,
     findings: Sequence[UnhealthyApplication],
     failing: State,
     ending: str = "",
 ) -> None:
-    """Warn about findings. States from `failing` on are failures, and `ending` is the reason that the wait ended."""
+    """Word a finding as a failure if its state is `failing` or worse. `ending` is the reason that the wait ended."""
     for finding in findings[:_MAX_WARNINGS]:
         obstacle = finding.obstacle
         problem = f"{ending}, and {obstacle.problem}" if ending else obstacle.problem

@@ -66,11 +66,7 @@ class _Object(Fields, frozen=True):
 
 def candidates(suspects: Iterable[Resource]) -> list[Resource]:
     """Return the objects that may have a health check, workloads first."""
-    checked = (
-        each
-        for each in suspects
-        if each.group != "rbac.authorization.k8s.io" and (each.group or each.kind in _CORE_KINDS)
-    )
+    checked = filter(_may_have_health_check, suspects)
     return sorted(checked, key=lambda each: each.group not in _WORKLOAD_GROUPS)
 
 
@@ -86,11 +82,16 @@ def explained(
     """
     if problems:
         return _with_pod_problems(finding, objects, problems)
-    # The obstacle of a sync has a fix, and names the objects that it waits for.
-    obstacle = finding.obstacle if finding.obstacle.fix else _with_symptoms(finding, objects)
+    obstacle = finding.obstacle if finding.obstacle.fix else _obstacle_with_symptoms(finding, objects)
     if hint:
         obstacle = Obstacle(f"{obstacle.problem}. {hint}", obstacle.fix)
     return replace(finding, obstacle=obstacle)
+
+
+def _may_have_health_check(resource: Resource) -> bool:
+    if not resource.group:
+        return resource.kind in _CORE_KINDS
+    return resource.group != "rbac.authorization.k8s.io"
 
 
 def _with_pod_problems(
@@ -102,43 +103,49 @@ def _with_pod_problems(
     worst_first = sorted(problems, key=lambda each: -problems[each].state)
     symptoms = {each: problems[each].text for each in worst_first}
     symptoms |= {each: text for each, text in _symptoms(finding, objects).items() if each not in problems}
-    worst = problems[worst_first[0]]
-    problem = f"{finding.obstacle.problem}: {_listed(symptoms)}"
-    if not worst.arguments:
+    worst_object = worst_first[0]
+    worst = problems[worst_object]
+    problem = f"{finding.obstacle.problem}: {_format_symptoms(symptoms)}"
+    if not worst.arguments:  # No kubectl command shows more about this problem.
         return replace(finding, obstacle=Obstacle(problem, finding.obstacle.fix))
-    command = _kubectl(worst_first[0], worst.arguments)
-    # A crash that may not be a loop prevents a pass, but must not replace a state that revokes one.
-    is_decisive = finding.state is State.HEALTHY or worst.state is State.DEGRADED
+    command = _kubectl_command(worst_object, worst.arguments)
+    state = finding.state
+    if finding.state is State.HEALTHY or worst.state is State.DEGRADED:
+        state = max(finding.state, worst.state)
     return replace(
         finding,
-        state=max(finding.state, worst.state) if is_decisive else finding.state,
+        state=state,
         obstacle=Obstacle(problem, _fix(list(symptoms), command)),
         command=command,
         is_undecided=worst.state is State.PROGRESSING,
     )
 
 
-def _with_symptoms(finding: UnhealthyApplication, objects: Mapping[Resource, Mapping[str, Any]]) -> Obstacle:
+def _obstacle_with_symptoms(finding: UnhealthyApplication, objects: Mapping[Resource, Mapping[str, Any]]) -> Obstacle:
     problem = finding.obstacle.problem
     if symptoms := _symptoms(finding, objects):
         culprits = list(symptoms)
-        command = _kubectl(culprits[0], f"describe {culprits[0].address}")
-        return Obstacle(f"{problem}: {_listed(symptoms)}", _fix(culprits, command))
+        command = _kubectl_command(culprits[0], f"describe {culprits[0].address}")
+        return Obstacle(f"{problem}: {_format_symptoms(symptoms)}", _fix(culprits, command))
     fix = f"find the cause with `argocd app get {finding.application}` and publish a correction"
     names = enumerated(candidates(finding.suspects), _MAX_LISTED)
     return Obstacle(f"{problem}; check {names}" if names else problem, fix)
 
 
 def _symptoms(finding: UnhealthyApplication, objects: Mapping[Resource, Mapping[str, Any]]) -> dict[Resource, str]:
-    symptoms = {each: _reported(each) if each.health else _symptom(objects.get(each, {})) for each in finding.suspects}
-    return {each: one_line(symptom) for each, symptom in symptoms.items() if symptom}
+    symptoms = {}
+    for suspect in finding.suspects:
+        symptom = _symptom_from_argocd(suspect) if suspect.health else _symptom_from_status(objects.get(suspect, {}))
+        if symptom:
+            symptoms[suspect] = one_line(symptom)
+    return symptoms
 
 
-def _listed(symptoms: Mapping[Resource, str]) -> str:
+def _format_symptoms(symptoms: Mapping[Resource, str]) -> str:
     return enumerated((f"{each} ({symptom})" for each, symptom in symptoms.items()), _MAX_LISTED)
 
 
-def _kubectl(resource: Resource, arguments: str) -> str:
+def _kubectl_command(resource: Resource, arguments: str) -> str:
     namespace = f" -n {resource.namespace}" if resource.namespace else ""
     return f"kubectl{namespace} {arguments}"
 
@@ -152,41 +159,43 @@ def _fix(culprits: Sequence[Resource], command: str) -> str:
     return fix
 
 
-def _reported(resource: Resource) -> str:
+def _symptom_from_argocd(resource: Resource) -> str:
     """Describe the bad health that Argo CD stored for an object, or return ''."""
     health = resource.health
-    return "" if health is None or health.status == "Healthy" else health.message or health.status
+    if health is None or health.status == "Healthy":
+        return ""
+    return health.message or health.status
 
 
-def _symptom(document: Mapping[str, Any]) -> str:
+def _symptom_from_status(document: Mapping[str, Any]) -> str:
     """Describe why an object looks unhealthy, or return ''."""
     try:
-        found = msgspec.convert(document, _Object)
-    except msgspec.ValidationError:  # It was not read, or its kind uses these fields differently.
+        parsed = msgspec.convert(document, _Object)
+    except msgspec.ValidationError:  # The object could not be read, or its kind uses these fields differently.
         return ""
-    status = found.status
+    status = parsed.status
     for condition in status.conditions:
         if condition.type in _BAD_CONDITIONS.get(condition.status, ()) and condition.reason != "ScalingDisabled":
             return condition.message or condition.reason or f"{condition.type} is {condition.status}"
     if status.phase in ("Pending", "Lost", "Failed"):
         return status.phase
-    if 0 < status.observed_generation < found.metadata.generation:
+    if 0 < status.observed_generation < parsed.metadata.generation:
         return "its controller has not processed the latest change"
-    return _symptom_of_kind(found)
+    return _symptom_of_kind(parsed)
 
 
-def _symptom_of_kind(found: _Object) -> str:
-    status = found.status
-    if found.kind == "CronJob":
-        return "its last run failed" if _has_failed_run(found) else ""
-    if found.kind == "Job":
+def _symptom_of_kind(parsed: _Object) -> str:
+    status = parsed.status
+    if parsed.kind == "CronJob":
+        return "its last run failed" if _has_failed_run(parsed) else ""
+    if parsed.kind == "Job":
         return "still running" if status.active else ""
-    if found.kind == "Ingress" or found.spec.type == "LoadBalancer":
+    if parsed.kind == "Ingress" or parsed.spec.type == "LoadBalancer":
         return "" if status.load_balancer.get("ingress") else "no address yet"
-    if found.kind == "DaemonSet" and status.number_ready < status.desired_number_scheduled:
+    if parsed.kind == "DaemonSet" and status.number_ready < status.desired_number_scheduled:
         return f"{status.number_ready} of {status.desired_number_scheduled} Pods ready"
-    if found.kind in ("Deployment", "StatefulSet", "ReplicaSet"):
-        return _replica_symptom(found.spec, status)
+    if parsed.kind in ("Deployment", "StatefulSet", "ReplicaSet"):
+        return _replica_symptom(parsed.spec, status)
     return ""
 
 

@@ -74,7 +74,9 @@ def tear_down(
 ) -> TeardownOutcome:
     """Start or resume a teardown. Failures have no effect; a push that may have succeeded yields Uncertain."""
     outcome = _tear_down(unit, context, receipt, order)
-    return replace(outcome, started=False) if isinstance(outcome, Failed) else outcome
+    if isinstance(outcome, Failed):
+        return replace(outcome, started=False)  # No file was removed.
+    return outcome
 
 
 def _tear_down(
@@ -97,10 +99,10 @@ def plan_teardown(unit: ResolvedUnit, context: ExecutionContext, receipt: Receip
     if context.source is None:
         return NO_PROJECT
     try:
-        tree = _Teardown(unit, context, context.source, receipt, TeardownOrder()).tree(started=False)
+        tree = _Teardown(unit, context, context.source, receipt, TeardownOrder()).tree(after_phase_one=False)
     except NylError as error:
         return failure_from_error(error)
-    if isinstance(tree, Removed):
+    if isinstance(tree, Removed):  # The unit has no tree on the branch.
         return empty_teardown_plan(unit.environment, unit.spec["target"])
     if isinstance(tree, Failed):
         return tree
@@ -133,30 +135,29 @@ class _Teardown:
 
     def outcome(self, wait: Wait | None) -> TeardownOutcome:
         """Run the step. Raises NylError only if nothing was pushed."""
-        self._check_copy()
-        result = over_by_order(wait, self._order)
+        self._check_preview_location()
+        wait_result = over_by_order(wait, self._order)
         if wait is not None and not self._order.confirm_removed:
             polled = self._poll(wait)
-            if isinstance(polled, Over):
-                result = polled
-            elif result is None:
+            if isinstance(polled, Over):  # The wait ended normally, so `--allow-incomplete` was not needed for it.
+                wait_result = polled
+            elif wait_result is None:
                 return polled
-        if result is None:
-            return self._update_branch(self._begin)
-        return self._update_branch(
-            partial(self._finish, result, started=wait is not None or self._order.confirm_removed)
-        )
+        if wait_result is None:
+            return self._update_branch(self._remove_applications)
+        after_phase_one = wait is not None or self._order.confirm_removed
+        return self._update_branch(partial(self._remove_tree, wait_result, after_phase_one=after_phase_one))
 
-    def tree(self, *, started: bool) -> CurrentTree | Failed | Removed:
+    def tree(self, *, after_phase_one: bool) -> CurrentTree | Failed | Removed:
         """Read the tree from the branch's current head. Raises NylError."""
         target = declared_target(self._source.project, self._unit.spec["target"])
         published = self._source.open_publication(target.publication)
         return current_tree(
-            self._unit, target, published, self._receipt, self._order, started=started, source=self._source
+            self._unit, target, published, self._receipt, self._order, started=after_phase_one, source=self._source
         )
 
-    def _check_copy(self) -> None:
-        """With `--source`, a preview's copy could be in another place than the one that was published."""
+    def _check_preview_location(self) -> None:
+        """With `--source`, the project could specify another location for a preview's tree than the published one."""
         if COPY in self._unit.spec:
             check_same_place(self._unit.spec, self._source.project)
 
@@ -166,9 +167,9 @@ class _Teardown:
         with self._source.exclusively(target.publication):
             return retry_branch_races(step, self._source.clock.sleep)
 
-    def _begin(self) -> TeardownOutcome:
-        """Publish the removal of the Applications."""
-        tree = self.tree(started=False)
+    def _remove_applications(self) -> TeardownOutcome:
+        """Run phase one, and start the wait."""
+        tree = self.tree(after_phase_one=False)
         if isinstance(tree, Failed | Removed):
             return tree
         if stopped := self._context.confirm(lambda: planned_teardown(self._unit.environment, tree, self._policy)):
@@ -177,36 +178,36 @@ class _Teardown:
             return _edit_failure(tree)
         files = TreeFiles.published(tree.published)
         if errors := list(teardown_errors(files, neighbours_of(self._source, tree.target.name))):
-            return self._rejected(errors)
+            return self._shared_objects_failure(errors)
         # The engine checks this before a teardown starts, except for a unit that an earlier release recorded.
         if self._policy.strategy is WaitStrategy.DELAY and files.confirming:
             return retryable_failure(delay_problem(files.confirming))
         report_warnings(self._context, _deletion_warnings(files))
+
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
-        # The catalog or the ApplicationSet may still manage Applications that left the branch earlier.
-        watches_parent = observes and bool(tree.target.copy_of or _catalog(published_applications(tree.published)))
-        # Without children, an earlier attempt or publication may have removed them.
-        last = map(str, children or tree.former_children or tree.index.last_applications)
-        awaited = tuple(dict.fromkeys((*tree.index.unconfirmed, *last)))
+        watches_parent = observes and _has_catalog_or_application_set(tree)
+        awaited = _awaited_applications(tree)
         if not awaited and tree.former_children is not None and not watches_parent:
-            return self._finish(Over("there were no Applications to wait for"), started=True)
-        # Query first: without a catalog Application, the removal leaves nothing that identifies the cluster.
-        is_seen = (
-            observes and bool(children) and not check_cluster(self._kubectl, published_applications(tree.published))
-        )
-        if children:
-            self._withdraw(tree, withdrawal_of_applications(tree.index, children))
-        wait = Wait(self._now(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
-        if is_seen:
-            wait = replace(wait, seen_in=self._kubectl.cluster or "")
-        # Record the wait before observing, so that the Applications' names cannot be lost.
-        return Waiting(
-            why_it_waits(self._policy, wait, None, self._confirm_command.line), wait.progress, again=observes
-        )
+            return self._remove_tree(Over("there were no Applications to wait for"), after_phase_one=True)
 
-    def _rejected(self, errors: list[NylError]) -> Failed:
-        """Fail with fixes that need a publication, which a pending teardown prevents."""
+        is_right_cluster = False
+        if children:
+            if observes:
+                cluster_problem = check_cluster(self._kubectl, published_applications(tree.published))
+                is_right_cluster = not cluster_problem
+            self._push_removal(tree, withdrawal_of_applications(tree.index, children))
+        wait = Wait(self._now(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
+        if is_right_cluster:
+            wait = replace(wait, seen_in=self._kubectl.cluster or "")
+        reason = why_it_waits(self._policy, wait, None, self._confirm_command.line)
+        return Waiting(reason, wait.progress, again=observes)
+
+    def _shared_objects_failure(self, errors: list[NylError]) -> Failed:
+        """Report that the teardown would delete another target's objects.
+
+        The fixes have to be published, and the unit cannot publish while its teardown is pending.
+        """
         unit = self._unit
         abandon = command("recover", unit.environment, unit=unit.name, abandon_teardown=True, reason=REASON)
         problems = format_error_reason(NylErrors(errors))
@@ -214,10 +215,10 @@ class _Teardown:
 
     def _poll(self, wait: Wait) -> Over | Waiting:
         began = time.monotonic()
-        wait, status = self._observe(wait)
-        result = over_by_policy(self._policy, wait, self._now(), status)
+        wait, observation = self._observe(wait)
+        result = over_by_policy(self._policy, wait, self._now(), observation)
         if result is None:
-            return Waiting(why_it_waits(self._policy, wait, status, self._confirm_command.line), wait.progress)
+            return Waiting(why_it_waits(self._policy, wait, observation, self._confirm_command.line), wait.progress)
         if wait.confirmed or time.monotonic() - began < _HOLD_CHECK_SECONDS:
             return result
         # The unit may have been held in the meantime. The engine checks that before calling again.
@@ -226,20 +227,21 @@ class _Teardown:
     def _observe(self, wait: Wait) -> tuple[Wait, ClusterObservation | None]:
         if self._policy.strategy is not WaitStrategy.OBSERVE or wait.confirmed:
             return wait, None
-        wait, status = self._watch(wait)
-        if status.problem:
+        wait, observation = self._watch_cluster(wait)
+        if observation.problem:
+            target = self._unit.spec["target"]
             self._context.warn(
-                f"Cannot check whether the Applications of {self._unit.spec['target']} were deleted: {status.problem}.",
+                f"Cannot check whether the Applications of {target} were deleted: {observation.problem}.",
                 Sentence(
                     "give kubectl access to the cluster that runs Argo CD through `live.context`, or check that "
                     "the workloads are deleted and run ",
                     self._confirm_command,
                 ),
             )
-        return wait, status
+        return wait, observation
 
-    def _watch(self, wait: Wait) -> tuple[Wait, ClusterObservation]:
-        """Watch the cluster if it is the one that deploys the tree."""
+    def _watch_cluster(self, wait: Wait) -> tuple[Wait, ClusterObservation]:
+        """Poll until the Applications are deleted or the time is over. Return the updated wait and the last result."""
         try:
             head = self._source.open_publication(
                 declared_target(self._source.project, self._unit.spec["target"]).publication
@@ -248,34 +250,36 @@ class _Teardown:
         except NylError as error:
             return wait, ClusterObservation(problem=error.diagnostic.message.rstrip("."))
         kubectl = self._kubectl
-        wanted = self._policy.duration.total_seconds() if self._policy.duration else 0
-        until = time.monotonic() + min(wanted, self._unit.timeout.total_seconds() - _RESERVED_SECONDS)
+        watch_seconds = self._policy.duration.total_seconds() if self._policy.duration else 0
+        until = time.monotonic() + min(watch_seconds, self._unit.timeout.total_seconds() - _RESERVED_SECONDS)
         if application_set := ApplicationSet.of(kubectl, self._source, self._unit.spec["target"]):
-            awaited, status = await_preview_removal(application_set, wait.applications, until)
-        elif wait.seen_in != kubectl.cluster and (problem := check_cluster(kubectl, applications)):
-            return wait, ClusterObservation(problem=problem)
+            awaited, observation = await_preview_removal(application_set, wait.applications, until)
         else:
-            awaited, status = await_removal(kubectl, wait.applications, _catalog(applications), until)
-        return replace(wait, applications=awaited, seen_in=kubectl.cluster or ""), status
+            if wait.seen_in != kubectl.cluster:
+                cluster_problem = check_cluster(kubectl, applications)
+                if cluster_problem:
+                    return wait, ClusterObservation(problem=cluster_problem)
+            awaited, observation = await_removal(kubectl, wait.applications, _find_catalog(applications), until)
+        return replace(wait, applications=awaited, seen_in=kubectl.cluster or ""), observation
 
     @cached_property
     def _kubectl(self) -> ClusterClient:
         return ClusterClient(self._context, argocd_context(self._source, self._unit.spec["target"]))
 
-    def _finish(self, result: Over, *, started: bool) -> TeardownOutcome:
-        """Remove the rest of the tree."""
-        tree = self.tree(started=started)
+    def _remove_tree(self, result: Over, *, after_phase_one: bool) -> TeardownOutcome:
+        """Run phase two. Files that were edited outside nyl stay on the branch."""
+        tree = self.tree(after_phase_one=after_phase_one)
         if isinstance(tree, Failed):
             return tree
         if isinstance(tree, Removed):
             return _removed(result, tree.incomplete)
         if tree.edits and not self._order.allow_incomplete:
             return _edit_failure(tree)
-        self._withdraw(tree, withdrawal_of_tree(tree.index, tree.digests))
+        self._push_removal(tree, withdrawal_of_tree(tree.index, tree.digests))
         leftovers = f"edited files remain in {tree.place}: {enumerated(tree.edits)}" if tree.edits else ""
         return _removed(result, leftovers)
 
-    def _withdraw(self, tree: CurrentTree, removal: Withdrawal) -> None:
+    def _push_removal(self, tree: CurrentTree, removal: Withdrawal) -> None:
         """Push a removal. Raises NYL-RUN-CANCELLED if the unit was cancelled or timed out first."""
         with self._context.stopping() as stop:
             if stop.requested:
@@ -292,16 +296,27 @@ class _Teardown:
         return Instant(self._source.committer().seconds * 1_000_000_000)
 
 
+def _awaited_applications(tree: CurrentTree) -> tuple[str, ...]:
+    """Return the names of the Applications that Argo CD has to delete before phase two."""
+    latest = tree.children or tree.former_children or tree.index.last_applications
+    return tuple(dict.fromkeys((*tree.index.unconfirmed, *map(str, latest))))
+
+
+def _has_catalog_or_application_set(tree: CurrentTree) -> bool:
+    return bool(tree.target.copy_of or _find_catalog(published_applications(tree.published)))
+
+
 def _deletion_warnings(files: TreeFiles) -> list[Diagnostic]:
     return [warning for child in files.children for warning in deletion_warnings(files, child)]
 
 
-def _catalog(applications: list[TreeApplication]) -> TreeApplication | None:
+def _find_catalog(applications: list[TreeApplication]) -> TreeApplication | None:
     return next((application for application in applications if application.is_catalog), None)
 
 
 def _removed(result: Over, leftovers: str) -> Removed:
-    return Removed("; ".join(part for part in (result.incomplete, leftovers) if part), result.confirmed)
+    incomplete = "; ".join(part for part in (result.incomplete, leftovers) if part)
+    return Removed(incomplete, result.confirmed)
 
 
 def _edit_failure(tree: CurrentTree) -> Failed:
@@ -314,12 +329,10 @@ def _edit_failure(tree: CurrentTree) -> Failed:
 def planned_teardown(environment: str, tree: CurrentTree, policy: WaitPolicy) -> Planned:
     """Describe a tree's removal. The digest covers the files but not the wait policy."""
     facts = {**destination_facts(environment, tree.target), "removed": dict(tree.index.files)}
-    resources = resource_changes(
-        tree.published.read_many(tree.index.files), {}, {}, TreeFiles.published(tree.published)
-    )
-    return Planned(
-        "\n".join([*_plan_lines(tree, policy), ""]), digest(facts), destructions(resources), resources, values={}
-    )
+    old_files = tree.published.read_many(tree.index.files)
+    resources = resource_changes(old_files, {}, {}, TreeFiles.published(tree.published))  # There are no new files.
+    text = "\n".join([*_plan_lines(tree, policy), ""])
+    return Planned(text, digest(facts), destructions(resources), resources, values={})
 
 
 def empty_teardown_plan(environment: str, target: str) -> Planned:

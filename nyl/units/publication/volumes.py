@@ -9,12 +9,13 @@ from nyl.kubernetes.publication.applications import TreeApplication, TreeFiles, 
 from nyl.units.outcomes import Volume
 
 _NAMESPACE = ("", "Namespace")
-_DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
-_RESOURCES = {
+_CRD = ("apiextensions.k8s.io", "CustomResourceDefinition")
+_KUBECTL_NAMES = {
     ("", "PersistentVolumeClaim"): "pvc",
     ("", "PersistentVolume"): "pv",
-    _DEFINITION: "crd",
+    _CRD: "crd",
 }
+"""The groups and kinds that are always volumes, with their short names."""
 
 
 class _Removal(Struct, frozen=True):
@@ -26,7 +27,7 @@ class _Removal(Struct, frozen=True):
     successor: TreeApplication | None
 
     @property
-    def is_kept(self) -> bool:
+    def is_kept_by_options(self) -> bool:
         if self.application is None:
             return False
         if self.successor is None:
@@ -58,11 +59,11 @@ class _Removal(Struct, frozen=True):
 def removed_volumes(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFiles) -> dict[str, Volume]:
     """Return the volumes by address. `removed` has the objects of the files that only the `old` tree contains."""
     removals = [_removal(path, manifest, old, new) for path, manifest in removed.items()]
-    lost_namespaces = _namespace_names(each.manifest for each in removals if not each.is_kept)
+    lost_namespaces = _namespace_names(each.manifest for each in removals if not each.is_kept_by_options)
     volumes = {}
     for removal in removals:
-        # No annotation protects an object from the deletion of its Namespace.
-        is_protected = (removal.is_kept or removal.needs_confirmation) and removal.namespace not in lost_namespaces
+        has_protective_option = removal.is_kept_by_options or removal.needs_confirmation
+        is_protected = has_protective_option and removal.namespace not in lost_namespaces
         if volume := _volume(removal, is_protected=is_protected):
             volumes[str(removal.manifest.identity)] = volume
     return volumes
@@ -73,18 +74,18 @@ def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFil
 
     Use them only for display. Argo CD reads a protection from the cluster, which may lack it.
     """
-    spared = []
+    left_by_argocd = []
     lost = []
     for path, manifest in removed.items():
         removal = _removal(path, manifest, old, new)
-        if _is_spared(removal, new):
-            spared.append(removal)
+        if _is_left_by_argocd(removal, new):
+            left_by_argocd.append(removal)
         else:
             lost.append(manifest)
     # Kubernetes deletes an object together with its Namespace or its CRD.
     lost_namespaces = _namespace_names(lost)
     lost_kinds = set(map(_defined_kind, lost))
-    for removal in spared:
+    for removal in left_by_argocd:
         if removal.namespace in lost_namespaces or kind_of(removal.manifest.value) in lost_kinds:
             lost.append(removal.manifest)
     # Two objects without a namespace in their manifests can have the same address.
@@ -92,12 +93,12 @@ def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFil
     return {str(manifest.identity) for manifest in removed.values()} - lost_addresses
 
 
-def _is_spared(removal: _Removal, new: TreeFiles) -> bool:
-    """Return whether Argo CD itself leaves the object in the cluster."""
+def _is_left_by_argocd(removal: _Removal, new: TreeFiles) -> bool:
+    """Return whether Argo CD leaves the object in the cluster. Kubernetes may still delete it with its Namespace."""
     # A teardown makes the catalog prune its Applications, although the catalog itself is removed without them.
     if removal.application is None or removal.application.is_catalog:
         return False
-    return removal.is_kept or _moves_with_directory(removal, new)
+    return removal.is_kept_by_options or _moves_with_directory(removal, new)
 
 
 def _moves_with_directory(removal: _Removal, new: TreeFiles) -> bool:
@@ -118,7 +119,7 @@ def _namespace_names(manifests: Iterable[Manifest]) -> set[str]:
 def _defined_kind(manifest: Manifest) -> tuple[str, str] | None:
     """Return the group and kind that a CRD defines, or None for any other object."""
     match manifest.value.get("spec"):
-        case {"group": str(group), "names": {"kind": str(kind)}} if kind_of(manifest.value) == _DEFINITION:
+        case {"group": str(group), "names": {"kind": str(kind)}} if kind_of(manifest.value) == _CRD:
             return group, kind
         case _:
             return None
@@ -126,14 +127,15 @@ def _defined_kind(manifest: Manifest) -> tuple[str, str] | None:
 
 def _removal(path: str, manifest: Manifest, old: TreeFiles, new: TreeFiles) -> _Removal:
     application = old.owner(path)
-    return _Removal(path, manifest, application, application and new.applications.get(application.file))
+    successor = new.applications.get(application.file) if application else None
+    return _Removal(path, manifest, application, successor)
 
 
 def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
     identity = removal.manifest.identity
     kind = kind_of(removal.manifest.value)
-    if kind in _RESOURCES:
-        return Volume(_RESOURCES[kind], identity.name, identity.namespace, is_protected)
+    if kind in _KUBECTL_NAMES:
+        return Volume(_KUBECTL_NAMES[kind], identity.name, identity.namespace, is_protected)
     if kind == ("apps", "StatefulSet") and _deletes_claims(removal.manifest):
         return Volume("statefulset", identity.name, identity.namespace, is_protected)
     # Otherwise, the generated Namespace would stop the rollback of every new service.
@@ -141,7 +143,7 @@ def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
         return None
     if kind == _NAMESPACE:
         return Volume("namespace", identity.name)
-    if kind in BUILT_IN_SCOPES:
+    if kind in BUILT_IN_SCOPES:  # nyl knows this kind.
         return None
     resource = f"{identity.kind.lower()}.{identity.group}".removesuffix(".")
     return Volume(resource, identity.name, removal.namespace, is_unknown_kind=True)

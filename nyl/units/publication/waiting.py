@@ -13,7 +13,7 @@ from nyl.core.text import counted, enumerated
 from nyl.units.driver import TeardownOrder
 
 
-def _strategy(*names: str) -> dict[str, Any]:
+def _strategy_is(*names: str) -> dict[str, Any]:
     return {"properties": {"strategy": {"enum": list(names)}}, "required": ["strategy"]}
 
 
@@ -37,9 +37,9 @@ TEARDOWN_WAIT_SCHEMA: Mapping[str, Any] = {
         },
     },
     "allOf": [
-        {"if": _strategy("delay"), "then": {"required": ["duration"]}},
+        {"if": _strategy_is("delay"), "then": {"required": ["duration"]}},
         {
-            "if": {"not": _strategy("delay", "observe")},
+            "if": {"not": _strategy_is("delay", "observe")},
             "then": {"properties": {"duration": {"not": {}, "x-reason": "requires strategy `delay` or `observe`"}}},
         },
     ],
@@ -132,9 +132,9 @@ def over_by_order(wait: Wait | None, order: TeardownOrder) -> Over | None:
     if order.confirm_removed:
         return Over()
     if order.allow_incomplete:
-        applications = (
-            f"of {describe_applications(wait.applications)}" if wait and wait.applications else "of its Applications"
-        )
+        applications = "of its Applications"
+        if wait and wait.applications:
+            applications = f"of {describe_applications(wait.applications)}"
         return Over(incomplete=f"Argo CD may not have removed the workloads {applications}")
     return None
 
@@ -188,4 +188,4 @@ def describe_applications(applications: tuple[str, ...]) -> str:
     return f"{counted(len(applications), 'Application')} ({enumerated(applications, _MAX_LISTED)})"
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # Names that earlier releases had in this module can still be imported.
