@@ -1,4 +1,21 @@
-"""Report a publication's `healthy` attestation: wait for Argo CD after publishing, or look once to verify."""
+"""Check that Argo CD has rolled out a unit's manifests, and report the result as the attestation `healthy`.
+
+A publication unit pushes a *tree*, a directory of manifests and Argo CD Applications, to a Git branch. One of the
+Applications, the *catalog*, creates the others. In a preview, an ApplicationSet creates them instead.
+
+`nyl reconcile` calls `await_rollout` after the push, and `nyl verify` calls `verify_rollout` later. Both read the
+Applications with kubectl and get a `Rollout`, which has a *finding* for each unhealthy Application, such as
+"Application argocd/web is Degraded". The rollout has the state of its worst finding. From best to worst:
+
+    State                   After the wait           In `nyl verify`
+    HEALTHY                 pass                     pass
+    BLOCKED                 no result, immediately   revokes a pass
+    WAITING, UNKNOWN        no result at timeout     revokes a pass
+    PROGRESSING             fail at timeout          keeps the recorded result
+    UNSYNCED                fail at timeout          revokes a pass
+    DEGRADED                fail at timeout          fail
+    FAILED                  fail immediately         fail
+"""
 
 import math
 import time
@@ -55,7 +72,7 @@ _EXPLAIN_SECONDS = 15
 def await_rollout(
     unit: ResolvedUnit, context: ExecutionContext, source: SourceProject, receipt: ReceiptFacts
 ) -> Mapping[str, str]:
-    """Wait for the rollout of the tree in `receipt`, and return the attestation's result if there is one.
+    """Wait for the rollout of the tree in `receipt`, and return a result such as `{"healthy": "pass"}`, or `{}`.
 
     Never raises: the tree is published, so the unit must get its receipt.
     """
@@ -75,7 +92,7 @@ def await_rollout(
         _warn_of_findings(unit, context, failures, State.FAILED)
         return {HEALTHY: "fail"}
     if rollout.state is State.HEALTHY:
-        # A job that reaches only Argo CD must still deploy, so Argo CD's verdict is recorded.
+        # A CI job may reach Argo CD but not the cluster with the Pods. It must still deploy, so this is only a warning.
         if obstacle := watch.inspector.failed_query():
             _warn(unit, context, obstacle)
         return {HEALTHY: "pass"}
@@ -92,7 +109,7 @@ def await_rollout(
 def verify_rollout(
     unit: ResolvedUnit, context: ExecutionContext, source: SourceProject, published: PublishedFolder
 ) -> Verified:
-    """Report the health of a tree without drift, and revoke a pass that the cluster no longer supports."""
+    """Report the present health of a tree. The caller has already checked that the branch has no drift."""
     try:
         with _watch(unit, context, source, published) as watch:
             rollout = watch.check(_last_query_time(context))
@@ -106,6 +123,8 @@ def verify_rollout(
         return Verified(drifted=False, health="healthy", attestations={HEALTHY: "pass"})
     if rollout.state >= State.DEGRADED:
         return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
+    # Revoking a pass restarts the soak time. PROGRESSING does not revoke, because Pods restart and scale in normal
+    # operation. Nor does an old status if Argo CD may merely have had no reason to refresh it.
     unconfirmed = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
     is_revoked = any(finding.application not in watch.possibly_idle for finding in unconfirmed)
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"
@@ -113,7 +132,11 @@ def verify_rollout(
 
 
 class _Watch:
-    """Compares a published tree with the cluster."""
+    """Compares a published tree with the cluster. Applications are named `<namespace>/<name>`.
+
+    Argo CD *refreshes* an Application by comparing it with the branch again. To avoid waiting for Argo CD's own
+    interval, nyl requests refreshes, if kubectl's role has the permission to annotate Applications.
+    """
 
     def __init__(
         self,
@@ -138,6 +161,7 @@ class _Watch:
         self._is_same_directory: dict[tuple[str, str], bool] = {}
         """The results of `_has_published_directory`, by commit and directory."""
         self._next_refresh: dict[tuple[str, bool], float] = {}
+        """When a refresh is due again, by Application and by whether the catalog had synced at the last request."""
         self._first_status_time: dict[str, datetime | None] = {}
         self._refreshed_as_stale: set[str] = set()
         self._argocd_interval = timedelta()
@@ -146,7 +170,7 @@ class _Watch:
         """Whether a preview's ApplicationSet has created exactly the published Applications."""
         self._shown_causes: set[str] = set()
         self.possibly_idle: set[str] = set()
-        """The Applications with an old status that the role can neither refresh nor compare with Argo CD's interval."""
+        """The Applications with an old status, if nyl can neither request a refresh nor read Argo CD's interval."""
 
     def wait(self, until: float) -> Rollout:
         """Poll until there is a result, a person must act, or the time is over. Raises QueryFailed and NylError."""
@@ -163,6 +187,7 @@ class _Watch:
                 )
             except (QueryFailed, NylError) as error:
                 consecutive_errors.append(error)
+                # If the first query fails, the configuration is usually wrong. Later errors are usually temporary.
                 if rollout is None or len(consecutive_errors) == _MAX_FAILED_QUERIES:
                     raise
                 continue
@@ -181,6 +206,7 @@ class _Watch:
             if progress != shown_progress:
                 shown_progress = progress
                 show_progress(context, progress)
+            # Argo CD deletes the Pods of a failed hook when it retries, so those are read immediately.
             if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
                 self._show_causes(self.inspector.explain_early(rollout))
                 explain_at = time.monotonic() + _EXPLAIN_SECONDS
@@ -191,7 +217,7 @@ class _Watch:
         return self.inspector.explain(rollout)
 
     def check(self, until: float) -> Rollout:
-        """Look once, or until Argo CD has refreshed every old status. Raises QueryFailed and NylError.
+        """Return the present state, after Argo CD has refreshed every old status. Raises QueryFailed and NylError.
 
         After a recent crash, watch for up to a minute whether the container recovers or is in a crash loop.
         """
@@ -220,9 +246,12 @@ class _Watch:
         return rollout, snapshot
 
     def _look(self) -> tuple[Rollout, ClusterSnapshot]:
+        """Read the Applications from the cluster once, and judge them by Argo CD's status."""
         sources = {str(application): application.source for application in self._applications}
         live = self._read_applications(sources)
+        # An Application with the same name may sync another repository, branch or path.
         own = {name: live[name] for name, source in sources.items() if name in live and live[name].source == source}
+        # Argo CD may report any commit of the branch. It counts if the Application's directory is as published.
         revisions = {}
         for name, application in own.items():
             directory = sources[name].path
@@ -244,6 +273,7 @@ class _Watch:
         if not newly_stale or self._kubectl.refresh(newly_stale):
             self._refreshed_as_stale |= newly_stale
             return stale
+        # The request failed. An old status may still be normal, because Argo CD's interval can be raised or disabled.
         interval = self._kubectl.refresh_interval(self._target.argocd.namespace)
         if interval is None:
             self.possibly_idle |= newly_stale
@@ -254,6 +284,7 @@ class _Watch:
     def _is_stale(self, name: str, application: LiveApplication) -> bool:
         status_time = application.status.reconciled_at
         first_status_time = self._first_status_time.setdefault(name, status_time)
+        # A status that changed during this check is recent, even if the cluster's clock differs from this machine's.
         if status_time is None or status_time != first_status_time:
             return False
         age = self._start - status_time
@@ -284,6 +315,7 @@ class _Watch:
         names = set()
         for name in unhealthy & own:
             due = self._next_refresh.get((name, is_catalog_synced))
+            # `wait` does not return during a refresh, so repeating one would delay the report of a failed sync.
             if due is None or (rollout.state.is_awaited and due <= now):
                 names.add(name)
                 self._next_refresh[name, is_catalog_synced] = now + _REPEAT_REFRESH_SECONDS
@@ -319,13 +351,14 @@ def _last_query_time(context: ExecutionContext) -> float:
 
 
 def _is_refreshing(rollout: Rollout, live: Mapping[str, LiveApplication]) -> bool:
-    """Return whether Argo CD has yet to refresh an Application whose finding determines the state."""
+    """Return whether Argo CD has yet to refresh one of the Applications in the worst state."""
     names = (finding.application for finding in rollout.findings if finding.state is rollout.state)
     return any(REFRESH in live[name].metadata.annotations for name in names if name in live)
 
 
 def _progress_line(rollout: Rollout, total: int) -> str:
     worst = rollout.findings[0]
+    # An UNSYNCED rollout rarely recovers without the fix, so show the fix now rather than at the timeout.
     fix = f"; {worst.obstacle.fix}" if worst.state is State.UNSYNCED else ""
     healthy = f"{len(rollout.healthy)} of {counted(total, 'Application')} healthy"
     return f"Waiting for Argo CD ({healthy}): {worst.obstacle.problem}{fix}"

@@ -1,6 +1,11 @@
-"""Find the objects that make an Application unhealthy, which Argo CD 3 does not store in its status. Pure.
+"""Find the objects that make an Argo CD Application unhealthy, which Argo CD 3 does not store in its status.
 
-Only crashing containers change Argo CD's verdict. The rest explains it, so the conventions of common kinds are enough.
+A *finding* is nyl's report on one Application. It has an `obstacle` (the problem and its fix) and `suspects` (the
+objects that may be the cause). The caller reads the `candidates` among the suspects from the cluster, and passes them
+to `explained`, which adds each object's symptom, such as "1 of 3 Pods ready", to "Application argocd/web is Degraded".
+
+Only a crashing container changes the finding's state. Other symptoms only improve the message, so it is enough to know
+the status fields of common kinds. This module does no I/O.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -23,6 +28,7 @@ _BAD_CONDITIONS = {
     "False": ("Ready", "Available", "Progressing", "Healthy", "AbleToScale", "ScalingActive"),
     "True": ("Failed", "Degraded", "Stalled", "ReplicaFailure", "Suspended"),
 }
+"""The types of condition that indicate a problem, by their status: `Ready=False` or `Failed=True`, for example."""
 
 
 class _Condition(Fields, frozen=True):
@@ -76,12 +82,14 @@ def explained(
     problems: Mapping[Resource, PodProblem],
     hint: str = "",
 ) -> UnhealthyApplication:
-    """Add the unhealthy objects to a finding. `objects` are the suspects that could be read.
+    """Return the finding with the symptoms of its suspects.
 
-    `problems` are those of their Pods. Without any, `hint` says how to make Pods readable.
+    `objects` has the suspects that could be read from the cluster, and `problems` has the problems of their Pods. If
+    there are no such problems, `hint` is appended. It explains how to give nyl access to the Pods.
     """
     if problems:
         return _with_pod_problems(finding, objects, problems)
+    # Only a finding about a sync already has a fix, and its text already lists the objects that the sync waits for.
     obstacle = finding.obstacle if finding.obstacle.fix else _obstacle_with_symptoms(finding, objects)
     if hint:
         obstacle = Obstacle(f"{obstacle.problem}. {hint}", obstacle.fix)
@@ -99,7 +107,10 @@ def _with_pod_problems(
     objects: Mapping[Resource, Mapping[str, Any]],
     problems: Mapping[Resource, PodProblem],
 ) -> UnhealthyApplication:
-    """After a completed rollout, Argo CD calls a crash loop Healthy or Progressing by turns, and never Degraded."""
+    """List the Pods' problems before the other symptoms, and worsen the finding's state if a container crashes.
+
+    Argo CD does not do that: after a completed rollout, it calls a crash loop Healthy or Progressing, never Degraded.
+    """
     worst_first = sorted(problems, key=lambda each: -problems[each].state)
     symptoms = {each: problems[each].text for each in worst_first}
     symptoms |= {each: text for each, text in _symptoms(finding, objects).items() if each not in problems}
@@ -109,6 +120,8 @@ def _with_pod_problems(
     if not worst.arguments:  # No kubectl command shows more about this problem.
         return replace(finding, obstacle=Obstacle(problem, finding.obstacle.fix))
     command = _kubectl_command(worst_object, worst.arguments)
+    # A crash loop is DEGRADED. A crash that may not be a loop is PROGRESSING, which only replaces HEALTHY: `nyl verify`
+    # revokes a passed attestation for a state such as WAITING, but would keep it for PROGRESSING.
     state = finding.state
     if finding.state is State.HEALTHY or worst.state is State.DEGRADED:
         state = max(finding.state, worst.state)
@@ -151,9 +164,10 @@ def _kubectl_command(resource: Resource, arguments: str) -> str:
 
 
 def _fix(culprits: Sequence[Resource], command: str) -> str:
+    # An object that `requires_pruning` is no longer on the branch, so publishing a correction cannot change it.
     repair = "correct it in the cluster" if culprits[0].requires_pruning else "publish a correction"
     fix = f"find the cause with `{command}` and {repair}"
-    # No publication changes a kept object, or the result of a CronJob's last run.
+    # Publishing does not change the result of a CronJob's last run either.
     if lasting := [each for each in culprits if each.requires_pruning or each.kind == "CronJob"]:
         return f'{fix}, or annotate {lasting[0]} with `argocd.argoproj.io/ignore-healthcheck: "true"`'
     return fix

@@ -1,6 +1,17 @@
-"""Plan and run a publication's teardown: remove its Applications, wait for Argo CD, then remove the other files.
+"""Tear down a publication unit: remove its *tree*, the directory of manifests that it pushed to a Git branch.
 
-The index on the branch lists the files, so nothing is rendered. If the branch moves, the step restarts on the new head.
+One Argo CD Application in the tree, the *catalog*, manages the others, its *children*. A preview's tree is a *copy* of
+another target's, and has an ApplicationSet instead of a catalog. A teardown has two phases, with a wait in between:
+
+1. `_remove_applications` pushes a commit that deletes the children's files, so Argo CD deletes their workloads.
+2. `_poll` checks whether the wait is over. `spec.teardownWait` selects whether nyl waits for `--confirm-removed`,
+   for a delay, or until it observes that the cluster no longer has the Applications.
+3. `_remove_tree` pushes a commit that deletes the other files.
+
+The wait can span several runs. `tear_down` returns `Waiting`, and nyl's engine stores its progress and passes it to the
+next call as `order.progress`. `plan_teardown` describes both phases without changing anything.
+
+The tree's index lists the files, so no manifest is rendered. If the branch moves, a phase restarts on the new head.
 """
 
 import time
@@ -66,7 +77,7 @@ from nyl.units.source_project import SourceProject
 _RESERVED_SECONDS = 30
 """The part of the unit's timeout that observation leaves for removing the tree."""
 _HOLD_CHECK_SECONDS = 5
-"""How long the engine's check for holds, made just before it calls the driver, remains valid."""
+"""The engine checks for a hold just before it calls `tear_down`. After this time, the check has to be repeated."""
 
 
 def tear_down(
@@ -116,7 +127,7 @@ def plan_teardown(unit: ResolvedUnit, context: ExecutionContext, receipt: Receip
 
 
 class _Teardown:
-    """One step of a teardown."""
+    """The work of one call of `tear_down` or `plan_teardown`."""
 
     def __init__(
         self,
@@ -134,8 +145,9 @@ class _Teardown:
         self._policy = wait_policy(unit.spec)
 
     def outcome(self, wait: Wait | None) -> TeardownOutcome:
-        """Run the step. Raises NylError only if nothing was pushed."""
+        """Do the next step. `wait` is None before phase one. Raises NylError only if nothing was pushed."""
         self._check_preview_location()
+        # An operator can end the wait with `--confirm-removed` or `--allow-incomplete`.
         wait_result = over_by_order(wait, self._order)
         if wait is not None and not self._order.confirm_removed:
             polled = self._poll(wait)
@@ -149,7 +161,10 @@ class _Teardown:
         return self._update_branch(partial(self._remove_tree, wait_result, after_phase_one=after_phase_one))
 
     def tree(self, *, after_phase_one: bool) -> CurrentTree | Failed | Removed:
-        """Read the tree from the branch's current head. Raises NylError."""
+        """Read the tree from the branch's head, or return the outcome if the unit owns none. Raises NylError.
+
+        Unless `after_phase_one`, a missing tree is an incomplete teardown, because its workloads may still run.
+        """
         target = declared_target(self._source.project, self._unit.spec["target"])
         published = self._source.open_publication(target.publication)
         return current_tree(
@@ -179,27 +194,32 @@ class _Teardown:
         files = TreeFiles.published(tree.published)
         if errors := list(teardown_errors(files, neighbours_of(self._source, tree.target.name))):
             return self._shared_objects_failure(errors)
-        # The engine checks this before a teardown starts, except for a unit that an earlier release recorded.
+        # No delay is long enough if Argo CD deletes an Application only after a person confirms. The engine already
+        # rejects such a teardown, except for a unit that an earlier version of nyl recorded.
         if self._policy.strategy is WaitStrategy.DELAY and files.confirming:
             return retryable_failure(delay_problem(files.confirming))
         report_warnings(self._context, _deletion_warnings(files))
 
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
+        # Even without children, the catalog or the ApplicationSet may manage Applications that left the branch earlier.
         watches_parent = observes and _has_catalog_or_application_set(tree)
         awaited = _awaited_applications(tree)
+        # `former_children` is None if the receipt's commit is unavailable. Then there may have been Applications.
         if not awaited and tree.former_children is not None and not watches_parent:
             return self._remove_tree(Over("there were no Applications to wait for"), after_phase_one=True)
 
         is_right_cluster = False
         if children:
             if observes:
+                # Check before the push. Without a catalog, only the children show which cluster deploys the tree.
                 cluster_problem = check_cluster(self._kubectl, published_applications(tree.published))
                 is_right_cluster = not cluster_problem
             self._push_removal(tree, withdrawal_of_applications(tree.index, children))
         wait = Wait(self._now(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
         if is_right_cluster:
             wait = replace(wait, seen_in=self._kubectl.cluster or "")
+        # Return before observing, so that the engine records the Applications' names. `again` continues in this run.
         reason = why_it_waits(self._policy, wait, None, self._confirm_command.line)
         return Waiting(reason, wait.progress, again=observes)
 
@@ -214,6 +234,7 @@ class _Teardown:
         return retryable_failure(Sentence(f"{problems}; to publish that change, first run ", abandon))
 
     def _poll(self, wait: Wait) -> Over | Waiting:
+        """Return `Over` if phase two may start now."""
         began = time.monotonic()
         wait, observation = self._observe(wait)
         result = over_by_policy(self._policy, wait, self._now(), observation)
@@ -221,7 +242,8 @@ class _Teardown:
             return Waiting(why_it_waits(self._policy, wait, observation, self._confirm_command.line), wait.progress)
         if wait.confirmed or time.monotonic() - began < _HOLD_CHECK_SECONDS:
             return result
-        # The unit may have been held in the meantime. The engine checks that before calling again.
+        # The wait is over, but an operator may have put a hold on the unit during the observation. Store the result
+        # in `confirmed`, so that the engine checks for a hold and the next call starts phase two immediately.
         return Waiting(result.confirmed, replace(wait, confirmed=result.confirmed).progress, again=True)
 
     def _observe(self, wait: Wait) -> tuple[Wait, ClusterObservation | None]:
@@ -246,6 +268,7 @@ class _Teardown:
             head = self._source.open_publication(
                 declared_target(self._source.project, self._unit.spec["target"]).publication
             )
+            # Phase one has removed the children from the head, so prefer the tree at the receipt's commit.
             applications = published_applications(former_folder(head, self._receipt) or head)
         except NylError as error:
             return wait, ClusterObservation(problem=error.diagnostic.message.rstrip("."))
@@ -255,6 +278,7 @@ class _Teardown:
         if application_set := ApplicationSet.of(kubectl, self._source, self._unit.spec["target"]):
             awaited, observation = await_preview_removal(application_set, wait.applications, until)
         else:
+            # The Applications would also be missing from a cluster that never deployed the tree.
             if wait.seen_in != kubectl.cluster:
                 cluster_problem = check_cluster(kubectl, applications)
                 if cluster_problem:
@@ -298,7 +322,9 @@ class _Teardown:
 
 def _awaited_applications(tree: CurrentTree) -> tuple[str, ...]:
     """Return the names of the Applications that Argo CD has to delete before phase two."""
+    # If the tree has no children, an earlier teardown attempt or publication may have just removed them.
     latest = tree.children or tree.former_children or tree.index.last_applications
+    # `unconfirmed` has Applications that were removed earlier, and whose deletion may still await a confirmation.
     return tuple(dict.fromkeys((*tree.index.unconfirmed, *map(str, latest))))
 
 

@@ -1,4 +1,12 @@
-"""Recognize the objects whose removal from a published tree can lose data, and those that Argo CD keeps."""
+"""Determine what happens to the Kubernetes objects whose manifests are removed from a published directory, or *tree*.
+
+Suppose that a rollback removes a PersistentVolumeClaim. Argo CD prunes it, unless it has a sync option such as
+`Prune=false`. If its whole Application is removed, the option `Delete` applies instead. A plan uses two functions:
+
+* `removed_volumes` finds the *volumes*: the objects whose deletion can lose data, so that a rollback waits. They
+  include claims, CRDs, Namespaces and objects of unknown kinds, such as an operator's database.
+* `kept_addresses` finds the objects that stay in the cluster, so that a report can list them separately.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -19,12 +27,14 @@ _KUBECTL_NAMES = {
 
 
 class _Removal(Struct, frozen=True):
-    """An object that leaves its Application. Without a `successor`, that Application is removed too."""
+    """An object whose manifest is removed."""
 
     path: str
     manifest: Manifest
     application: TreeApplication | None
+    """The Application that syncs the object in the old tree, if any does."""
     successor: TreeApplication | None
+    """The same Application in the new tree, or None if it is removed too."""
 
     @property
     def is_kept_by_options(self) -> bool:
@@ -44,25 +54,26 @@ class _Removal(Struct, frozen=True):
 
     @property
     def _prune_options(self) -> set[str]:
-        """The old and the new option. An Application can sync the removal before the catalog has updated it."""
+        """The values of `Prune` in both trees. Argo CD may sync the removal before it updates the Application."""
         return {each.option(self.manifest, "Prune") for each in (self.application, self.successor) if each}
 
     @property
     def namespace(self) -> str:
         if kind_of(self.manifest.value) == _NAMESPACE:
             return ""
-        # An object of an unknown kind has a namespace only if its manifest specifies one.
+        # The identity of an object of an unknown kind has a namespace only if the manifest specifies one.
         default = self.application.destination_namespace if self.application else ""
         return self.manifest.identity.namespace or default
 
 
 def removed_volumes(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFiles) -> dict[str, Volume]:
-    """Return the volumes by address. `removed` has the objects of the files that only the `old` tree contains."""
+    """Return the volumes by address. `removed` has the objects, by path, that only the `old` tree contains."""
     removals = [_removal(path, manifest, old, new) for path, manifest in removed.items()]
     lost_namespaces = _namespace_names(each.manifest for each in removals if not each.is_kept_by_options)
     volumes = {}
     for removal in removals:
         has_protective_option = removal.is_kept_by_options or removal.needs_confirmation
+        # No option protects an object from the deletion of its Namespace.
         is_protected = has_protective_option and removal.namespace not in lost_namespaces
         if volume := _volume(removal, is_protected=is_protected):
             volumes[str(removal.manifest.identity)] = volume
@@ -72,7 +83,7 @@ def removed_volumes(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFi
 def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFiles) -> set[str]:
     """Return the addresses of the `removed` objects that Argo CD is set to keep.
 
-    Use them only for display. Argo CD reads a protection from the cluster, which may lack it.
+    Use them only for display. Argo CD reads the sync options from the live objects, which may lack them.
     """
     left_by_argocd = []
     lost = []
@@ -95,14 +106,15 @@ def kept_addresses(removed: Mapping[str, Manifest], old: TreeFiles, new: TreeFil
 
 def _is_left_by_argocd(removal: _Removal, new: TreeFiles) -> bool:
     """Return whether Argo CD leaves the object in the cluster. Kubernetes may still delete it with its Namespace."""
-    # A teardown makes the catalog prune its Applications, although the catalog itself is removed without them.
+    # The catalog is the Application that manages the other Applications. Deleting the catalog would keep them, but a
+    # teardown first makes it prune them.
     if removal.application is None or removal.application.is_catalog:
         return False
     return removal.is_kept_by_options or _moves_with_directory(removal, new)
 
 
 def _moves_with_directory(removal: _Removal, new: TreeFiles) -> bool:
-    """Return whether the Application still syncs the object to the same place, as after a move to another group."""
+    """Return whether only the Application's directory moved, as when a Release changes its ApplicationGroup."""
     before = removal.application
     after = removal.successor
     if before is None or after is None:
@@ -138,7 +150,8 @@ def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
         return Volume(_KUBECTL_NAMES[kind], identity.name, identity.namespace, is_protected)
     if kind == ("apps", "StatefulSet") and _deletes_claims(removal.manifest):
         return Volume("statefulset", identity.name, identity.namespace, is_protected)
-    # Otherwise, the generated Namespace would stop the rollback of every new service.
+    # The remaining kinds are volumes only if they are unprotected. nyl generates a protected Namespace for a service,
+    # and counting it would stop the rollback of every new service.
     if is_protected:
         return None
     if kind == _NAMESPACE:

@@ -1,4 +1,14 @@
-"""Decide when the wait between a teardown's two phases is over. Pure."""
+"""Decide when a teardown of published manifests has waited long enough for Argo CD. This module does no I/O.
+
+The teardown first removes the Argo CD Applications from the branch, and removes the other files after Argo CD has
+deleted the workloads. The unit's spec selects how to wait in between:
+
+    teardownWait: {strategy: delay, duration: 30m}
+
+The wait can span several runs, so nyl's state stores it as `Wait.progress`. Each run parses it with `recorded_wait`.
+Then `over_by_order` checks the operator's options, and `over_by_policy` checks `teardownWait`. Each returns `Over` if
+the wait has ended. If both return None, `why_it_waits` describes the wait.
+"""
 
 from collections.abc import Mapping
 from datetime import timedelta
@@ -71,25 +81,30 @@ class Wait(Struct, frozen=True):
     applications: tuple[str, ...]
     """`<namespace>/<name>` of the Applications that Argo CD is to remove."""
     confirmed: str = ""
-    """The reason that the wait ended, if it has."""
+    """Once the wait has ended, the reason, such as "observed: the preview has no Applications"."""
     seen_in: str = ""
     """The kubeconfig context in which the tree's Applications were found. Their absence elsewhere proves nothing."""
     is_unconfirmed: bool = False
-    """Whether an earlier removal may still await a confirmation in Argo CD, which no delay outlasts."""
+    """Whether Argo CD may be waiting for a person to confirm an earlier deletion. A delay then never ends the wait.
+
+    This is unrelated to `confirmed`.
+    """
 
     @property
     def progress(self) -> dict[str, Any]:
-        """The wait as plain data."""
+        """The wait as JSON data for nyl's state."""
         fields = {"confirmed": self.confirmed, "seenIn": self.seen_in, "unconfirmed": self.is_unconfirmed}
         optional = {key: value for key, value in fields.items() if value}
         return {"since": self.since.iso_seconds(), "applications": list(self.applications), **optional}
 
 
 class Over(Struct, frozen=True):
-    """The end of a wait: how the removal was confirmed, or which resources may remain."""
+    """The result of a wait that has ended. Both fields are empty after `--confirm-removed`."""
 
     confirmed: str = ""
+    """The reason that the strategy ended the wait."""
     incomplete: str = ""
+    """After `--allow-incomplete`, the resources that may remain."""
 
 
 class ClusterObservation(Struct, frozen=True):
@@ -102,7 +117,7 @@ class ClusterObservation(Struct, frozen=True):
     obstacles: tuple[str, ...] = ()
     """The reasons that Argo CD cannot delete them, each with its fix."""
     has_catalog: bool = False
-    """Whether the catalog Application was found. If so, `left` includes every Application that it manages."""
+    """Whether the catalog, the Application that manages the others, was found. If so, `left` includes all of them."""
     has_application_set: bool = False
     """Whether a preview's ApplicationSet was found. If so, `left` includes every Application of the preview."""
 
@@ -128,7 +143,7 @@ def recorded_wait(progress: Mapping[str, Any]) -> Wait:
 
 
 def over_by_order(wait: Wait | None, order: TeardownOrder) -> Over | None:
-    """Return the wait's result if an operator ended it."""
+    """Return the wait's result if an operator passed `--confirm-removed` or `--allow-incomplete`."""
     if order.confirm_removed:
         return Over()
     if order.allow_incomplete:
@@ -151,6 +166,7 @@ def over_by_policy(policy: WaitPolicy, wait: Wait, now: Instant, seen: ClusterOb
     if wait.applications:
         verb = "is" if len(wait.applications) == 1 else "are"
         return Over(f"observed: {describe_applications(wait.applications)} {verb} gone")
+    # No Applications were recorded. An empty result counts only if their ApplicationSet or catalog was found.
     if seen.has_application_set:
         return Over("observed: the preview has no Applications")
     return Over("observed: the catalog Application manages no other Applications") if seen.has_catalog else None
