@@ -51,7 +51,7 @@ _SAVE_FAILED = "Failed to save state"
 """The summary of the diagnostic whose detail is the backend's error."""
 _REDUNDANT_MESSAGES = ("version", "planned_change")
 """Message types that repeat the plan's output."""
-_CHANGING_ACTIONS = ("create", "update", "replace", "delete")
+_CHANGE_VERBS = ("create", "update", "replace", "delete")
 _DEPOSED = re.compile(r"^  # (.+) \(deposed object \w+\) will be destroyed$", re.MULTILINE)
 _ACTION_COUNT = re.compile(rb"^Plan: .* Actions: \d+ to invoke", re.MULTILINE)
 _MAX_SUMMARY_CHARACTERS = 300
@@ -66,12 +66,12 @@ class ApplyMessages:
         self._held = held
         self._outputs: Mapping[str, Any] = {}
         self._hides_outputs = False
-        self._supported = True
-        self._types: set[str] = set()
+        self._is_supported_format = True
+        self._message_types: set[str] = set()
         self._errors: list[str] = []
-        self._applied: list[tuple[str, str]] = []
-        """The action and address of each completed change."""
-        self._ids: set[str] = set()
+        self._completed: list[tuple[str, str]] = []
+        """Each completed change, such as `("create", "aws_vpc.main")`."""
+        self._written_ids: set[str] = set()
         self.creations: dict[str, str | None] = {}
         """The ID of each new object by address: '' if it has none, and None if its creation did not finish."""
         self.backend_error = ""
@@ -86,22 +86,23 @@ class ApplyMessages:
         if not self._errors:
             return ""
         paragraphs = list(self._errors)
-        # An empty list proves nothing: a failed resource, such as a Helm release, may be partly changed.
-        if changes := [" ".join(change) for change in self._applied]:
+        if changes := [" ".join(change) for change in self._completed]:
             paragraphs.append("\n  ".join(["Applied before the failure:", *changes]))
         return "\n\n".join(paragraphs)
 
     def destroyed(self, printed_plan: bytes) -> list[ResourceChange]:
         """Return the completed deletions and replacements. A resource that was not created again counts as deleted."""
-        created = {address for action, address in self._applied if action in ("create", "replace")}
-        deleted = {address for action, address in self._applied if action in ("delete", "replace")}
+        created = {address for action, address in self._completed if action in ("create", "replace")}
+        deleted = {address for action, address in self._completed if action in ("delete", "replace")}
         # The messages do not distinguish the leftover of a failed replacement from the resource that still exists.
         deposed = set(_DEPOSED.findall(printed_plan.decode(errors="replace")))
+        if not self._is_supported_format:
+            return []
         changes = []
-        for address in sorted(deleted) if self._supported else ():
+        for address in sorted(deleted):
             if address in created:
                 changes.append(ResourceChange(address, ResourceAction.REPLACE))
-            elif address in deposed and self._applied.count(("delete", address)) == 1:
+            elif address in deposed and self._completed.count(("delete", address)) == 1:
                 changes.append(ResourceChange(f"{address} (deposed object)", ResourceAction.DELETE, leftover=True))
             else:
                 changes.append(ResourceChange(address, ResourceAction.DELETE))
@@ -109,32 +110,38 @@ class ApplyMessages:
 
     def created(self) -> list[ResourceChange]:
         """Return the completed creations that are not part of a replacement."""
-        created = {address for action, address in self._applied if action == "create"}
-        deleted = {address for action, address in self._applied if action == "delete"}
+        created = {address for action, address in self._completed if action == "create"}
+        deleted = {address for action, address in self._completed if action == "delete"}
         return [ResourceChange(address, ResourceAction.CREATE) for address in sorted(created - deleted)]
 
     def written(self) -> set[str]:
         """Return the addresses of the resources that were created or updated."""
-        return {address for action, address in self._applied if action != "delete"}
+        return {address for action, address in self._completed if action != "delete"}
 
     def proves_change_of(self, prior: PriorState) -> bool:
         """Return whether the new state must differ from `prior`.
 
         A completed change is no proof: repairing drift can restore the stored values, and then nothing is written.
         """
-        deleted = {address for action, address in self._applied if action == "delete"}
-        outputs = (value is not None and value != prior.outputs.get(name) for name, value in self._outputs.items())
-        return self._supported and bool(deleted - self.written() or self._ids - prior.ids or any(outputs))
+        deleted = {address for action, address in self._completed if action == "delete"}
+        if not self._is_supported_format:
+            return False
+        has_lost_resource = bool(deleted - self.written())
+        has_new_id = bool(self._written_ids - prior.ids)
+        if has_lost_resource or has_new_id:
+            return True
+        return any(value is not None and value != prior.outputs.get(name) for name, value in self._outputs.items())
 
     @property
     def is_complete(self) -> bool:
         """Whether the messages describe the whole apply."""
-        return self._supported and "change_summary" in self._types
+        return self._is_supported_format and "change_summary" in self._message_types
 
     @property
     def may_have_started(self) -> bool:
         """False if the tool reported only errors, as it does when the state is locked or the plan is stale."""
-        return not self._supported or self._types - {"planned_change", "log"} != {"version", "diagnostic"}
+        has_only_errors = self._message_types - {"planned_change", "log"} == {"version", "diagnostic"}
+        return not (self._is_supported_format and has_only_errors)
 
     @property
     def outputs(self) -> Mapping[str, Any]:
@@ -144,41 +151,50 @@ class ApplyMessages:
     @property
     def all_outputs(self) -> Mapping[str, Any] | None:
         """The module's outputs after the apply, or None if the messages do not have every value."""
-        return self._outputs if self._supported and not self._hides_outputs else None
+        return self._outputs if self._is_supported_format and not self._hides_outputs else None
 
     def text(self, line: bytes) -> str | None:
         """Format a message, or return None if it is redundant. Raises if the line is malformed."""
         message = json.loads(line, parse_float=finite, parse_constant=no_constant)
         kind = message.get("type")
-        self._types.add(kind)
+        self._message_types.add(kind)
         if kind == "version" and not is_supported_format(message.get("ui", "1")):
             # The apply is already running, and stopping it would do harm. `output -json` provides the outputs instead.
-            self._supported = False
+            self._is_supported_format = False
             return f"Unsupported JSON UI version {message['ui']}: showing message summaries only. Upgrade nyl."
-        if kind == "outputs" and self._supported:
-            outputs = message["outputs"]
-            self._outputs = {name: output["value"] for name, output in outputs.items() if _is_public(output)}
-            self._hides_outputs = self._outputs.keys() != outputs.keys()
-            text = "\n".join(["", "Outputs:", "", *_output_lines(outputs)])
-            return self._held.hold(text.encode(errors="replace")) if self._held else text
-        if kind == "diagnostic" and self._supported:
-            text = "\n".join(_diagnostic_lines(message["diagnostic"]))
-            (self._errors if message["diagnostic"]["severity"] == "error" else self.warnings).append(text.strip())
-            if message["diagnostic"]["summary"] == _SAVE_FAILED:
-                self.backend_error = message["diagnostic"].get("detail", "").partition("\n")[0]
-            return text
+        if kind == "outputs" and self._is_supported_format:
+            return self._note_outputs(message["outputs"])
+        if kind == "diagnostic" and self._is_supported_format:
+            return self._note_diagnostic(message["diagnostic"])
+        hook = message.get("hook", {})  # has the details of a progress message
         if kind in ("apply_start", "apply_complete"):
-            self._note_creation(message.get("hook", {}), is_complete=kind == "apply_complete")
-        if kind == "apply_complete" and (hook := message.get("hook", {})).get("action") in _CHANGING_ACTIONS:
-            self._applied.append((hook["action"], hook["resource"]["addr"]))
+            self._note_creation(hook, is_complete=kind == "apply_complete")
+        if kind == "apply_complete" and hook.get("action") in _CHANGE_VERBS:
+            self._completed.append((hook["action"], hook["resource"]["addr"]))
             if hook["action"] != "delete" and hook.get("id_key") == "id" and hook.get("id_value"):
-                self._ids.add(hook["id_value"])
+                self._written_ids.add(hook["id_value"])
         if kind == "planned_change" and "previous_resource" in message.get("change", ()):
             self.moved.append(ResourceChange(message["change"]["resource"]["addr"], ResourceAction.MOVE))
-        self.actions.note(kind, message.get("hook", {}))
-        if "state" in message:  # this is the only remaining copy
+        self.actions.note(kind, hook)
+        if "state" in message:  # The tool could not write the state anywhere, so this dump is the only copy.
             return f"{message['@message']}\n{_json(message['state'])}"
         return None if kind in _REDUNDANT_MESSAGES else without_quoted_objects(str(message["@message"]))
+
+    def _note_outputs(self, outputs: Mapping[str, Any]) -> str | None:
+        self._outputs = {name: output["value"] for name, output in outputs.items() if _is_public(output)}
+        self._hides_outputs = self._outputs.keys() != outputs.keys()
+        text = "\n".join(["", "Outputs:", "", *_output_lines(outputs)])
+        return self._held.hold(text.encode(errors="replace")) if self._held else text
+
+    def _note_diagnostic(self, diagnostic: Mapping[str, Any]) -> str:
+        text = "\n".join(_diagnostic_lines(diagnostic))
+        if diagnostic["severity"] == "error":
+            self._errors.append(text.strip())
+        else:
+            self.warnings.append(text.strip())
+        if diagnostic["summary"] == _SAVE_FAILED:
+            self.backend_error = diagnostic.get("detail", "").partition("\n")[0]
+        return text
 
     def _note_creation(self, hook: Mapping[str, Any], *, is_complete: bool) -> None:
         if hook.get("action") in ("create", "replace"):
@@ -211,9 +227,10 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
     if plan.is_empty and (plan.destroy or plan.is_remote):  # HCP Terraform rejects a saved plan without changes
         return messages
     if _ACTION_COUNT.search(plan.printed or b""):
-        plan = _with_actions(workdir, plan)  # After a timeout or a cancellation, the plan can no longer be read.
-    options = (*lock_options(workdir, "apply"), *(workdir.var_options if _needs_variables(workdir, version) else ()))
-    arguments = ("-json", "-input=false", "-no-color", *options, str(plan.file))
+        plan = _with_json_plan(workdir, plan)
+    locking = lock_options(workdir, "apply")
+    variables = workdir.var_options if _needs_variables(workdir, version) else ()
+    arguments = ("-json", "-input=false", "-no-color", *locking, *variables, str(plan.file))
     try:
         result = workdir.run("apply", *arguments, translate=messages.text)
     except TerraformError as interruption:
@@ -225,7 +242,7 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
             workdir.context.destroyed += with_routine(destroyed, routine_types(workdir.unit.spec))
     if result.exit_code != 0:
         if has_rejected_state(workdir) and not push_rejected_state(workdir):
-            raise _rejection(workdir, plan, messages)
+            raise _rescue_rejected_state(workdir, plan, messages)
         try:
             # `_apply_error` returns most errors but raises a lock error. Both must record whether the apply started.
             raise _apply_error(workdir, plan, messages, result)
@@ -235,7 +252,8 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
                 error.set_detail(workdir.context.readable(report.encode(errors="backslashreplace")))
             raise
     # Terraform also exits with 0 if a signal stops its last action.
-    if unfinished := messages.actions.unfinished(plan.document or {}, messages.written() if result.cancelled else ()):
+    changed = messages.written() if result.cancelled else ()
+    if unfinished := messages.actions.unfinished(plan.document or {}, changed):
         cause = TerraformError(f"{workdir.binary.program} apply was interrupted")
         raise _unfinished_actions_error(unfinished, cause, interrupted=True)
     return messages
@@ -243,12 +261,12 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
 
 def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     """Like `run_apply`, and claim the lineage and serial that the apply writes, even if it fails partway."""
-    held = HeldOutput(workdir.context)  # an output may be a copy of a sensitive value that only the new state marks
+    held = HeldOutput(workdir.context)
     started = time.monotonic()
     with recording_new_state(workdir) as on_failure:
         applied = run_apply(workdir, plan, version, held)
-        predicted = _predicted_version(plan, applied, time.monotonic() - started)
-        on_failure.pop_all()  # cancels the claim that a failure would have made
+        predicted = _predicted_lineage_and_serial(plan, applied, time.monotonic() - started)
+        on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.
     # If this reads the state, it also masks its sensitive values, so the outputs can be printed afterwards.
     new_state = claim_new_state(workdir, predicted)
     held.release()
@@ -258,13 +276,13 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     outputs = outputs_of(new_state) if "outputs" in new_state else applied.all_outputs
     return Applied(
         applied,
-        keeps_outputs=_keeps_outputs(plan.prior_state, outputs),
-        keeps_resources=_keeps_resources(workdir, plan, applied),
+        keeps_outputs=_is_known_to_keep_outputs(plan.prior_state, outputs),
+        keeps_resources=_is_known_to_keep_resources(workdir, plan, applied),
         removes_output=_removes_output(plan, applied, outputs),
     )
 
 
-def _predicted_version(plan: SavedPlan, applied: ApplyMessages, seconds: float) -> Mapping[str, Any] | None:
+def _predicted_lineage_and_serial(plan: SavedPlan, applied: ApplyMessages, seconds: float) -> Mapping[str, Any] | None:
     """Return the lineage and serial after a successful apply, or None if the new state has to be read.
 
     An apply that changes the state writes it once, which raises the serial by one. An empty one writes nothing, unless
@@ -274,7 +292,9 @@ def _predicted_version(plan: SavedPlan, applied: ApplyMessages, seconds: float) 
     if prior is None or not plan.is_state_from_file or not prior.lineage:
         return None
     if plan.is_empty:
-        return None if prior.is_refreshed or not prior.serial else {"lineage": prior.lineage, "serial": prior.serial}
+        if prior.is_refreshed or not prior.serial:
+            return None
+        return {"lineage": prior.lineage, "serial": prior.serial}
     if applied.all_outputs is None:  # only the state shows whether a sensitive output changed
         return None
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)
@@ -283,14 +303,14 @@ def _predicted_version(plan: SavedPlan, applied: ApplyMessages, seconds: float) 
     return {"lineage": prior.lineage, "serial": prior.serial + 1} if applied.proves_change_of(prior) else None
 
 
-def _keeps_resources(workdir: Workdir, plan: SavedPlan, applied: ApplyMessages) -> bool:
+def _is_known_to_keep_resources(workdir: Workdir, plan: SavedPlan, applied: ApplyMessages) -> bool:
     if plan.prior_state is None or not applied.is_complete:
         return False
     destroyed = with_routine(applied.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
     return keeps_resources([*destroyed, *applied.created(), *applied.moved], plan.prior_state.addresses)
 
 
-def _keeps_outputs(before: PriorState | None, outputs: Mapping[str, Any] | None) -> bool:
+def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, Any] | None) -> bool:
     if before is None or outputs is None:
         return False
     return json.dumps(before.outputs, sort_keys=True) == json.dumps(outputs, sort_keys=True)
@@ -315,7 +335,7 @@ def _check_safe_to_retry(
 ) -> None:
     """Raise TerraformError if an interrupted apply needs a person. Otherwise, the next run retries it."""
     if has_rejected_state(workdir):
-        raise _rejection(workdir, plan, messages, interruption) from interruption
+        raise _rescue_rejected_state(workdir, plan, messages, interruption) from interruption
     if unfinished := _unfinished_actions(workdir, plan, messages):
         raise _unfinished_actions_error(unfinished, interruption, interrupted=True) from interruption
 
@@ -339,7 +359,7 @@ def _action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError |
     return TerraformError(f"`{address}` failed: {abridged(summary, _MAX_SUMMARY_CHARACTERS)}")
 
 
-def _with_actions(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
+def _with_json_plan(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
     with suppress(TerraformError):  # The apply's messages still name the actions that started.
         return with_document(workdir, plan)
     return plan
@@ -348,7 +368,7 @@ def _with_actions(workdir: Workdir, plan: SavedPlan) -> SavedPlan:
 def _unfinished_actions(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> list[str]:
     changed = messages.written()
     if changed and plan.printed is None:  # Without its text, it is unknown whether the plan has actions.
-        plan = _with_actions(workdir, plan)
+        plan = _with_json_plan(workdir, plan)
     return messages.actions.unfinished(plan.document or {}, changed)
 
 
@@ -359,7 +379,7 @@ def _unfinished_actions_error(
     return TerraformError(message, FailureCategory.ACTION, retryable=False, interrupted=interrupted)
 
 
-def _rejection(
+def _rescue_rejected_state(
     workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, interruption: TerraformError | None = None
 ) -> TerraformError:
     """Back up the state that the backend rejected, and return the error for it."""

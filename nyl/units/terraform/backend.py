@@ -87,7 +87,7 @@ def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
     By default `init` overwrites a cached provider that is not in the lock file, even while another unit runs it. The
     second variable makes it reuse the cached copy. The lock file that this "may break" is discarded with the checkout.
     """
-    return {"TF_PLUGIN_CACHE_DIR": str(_cache(context)), "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1"}
+    return {"TF_PLUGIN_CACHE_DIR": str(_shared_cache(context)), "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1"}
 
 
 @contextmanager
@@ -100,31 +100,34 @@ def plugin_cache_for_init(
     `exclusive`, any other runs in parallel on a private cache of symlinks, and its downloads are shared afterwards.
     Unless `readonly`, the module's lock file gets the checksums that it needs to accept the cached packages.
     """
-    cache = _cache(context)
-    file = module / LOCK_FILE
-    used = cache.with_name("plugins-used")
+    cache = _shared_cache(context)
+    lock_file = module / LOCK_FILE
+    first_init_marker = cache.with_name("plugins-used")
     archives = cache.with_name(ARCHIVES)
-    is_overridden = not context.variables.keys().isdisjoint(cache_variables(context))
-    plugins = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
+    unit_configures_cache = not context.variables.keys().isdisjoint(cache_variables(context))
+    effective_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
     with lock_plugin_cache(context):
         packages = _packages(cache)
-        mismatched = complete_lock_file(file, plugins, archives, readonly=readonly)
-        missing = {entry.name for entry in read_lock_file(file)} - set(map(_provider, packages))
-        if exclusive or is_overridden or missing or mismatched or not used.exists():
-            # Another unit may be running a mismatched package, so it must not be overwritten.
-            usable = {package for package in packages if _provider(package) not in mismatched}
-            private = _link_packages(context, usable) if mismatched and not is_overridden else None
-            with keeping_archives(file, archives, Path(context.variables["TMPDIR"])):
+        mismatched = complete_lock_file(lock_file, effective_cache, archives, readonly=readonly)
+        cached = set(map(_without_platform, packages))
+        missing = {entry.name for entry in read_lock_file(lock_file)} - cached
+        needs_download = missing or mismatched
+        if exclusive or unit_configures_cache or needs_download or not first_init_marker.exists():
+            private = None
+            if mismatched and not unit_configures_cache:
+                usable = {package for package in packages if _without_platform(package) not in mismatched}
+                private = _private_cache(context, usable)
+            with keeping_archives(lock_file, archives, Path(context.variables["TMPDIR"])):
                 yield {"TF_PLUGIN_CACHE_DIR": str(private)} if private else {}
             if private:
-                _share(private, cache)
-            used.touch()
+                _copy_downloads(private, cache)
+            first_init_marker.touch()
             return
-    private = _link_packages(context, packages)
+    private = _private_cache(context, packages)
     yield {"TF_PLUGIN_CACHE_DIR": str(private)}
     if _packages(private) - packages:
         with lock_plugin_cache(context):
-            _share(private, cache)
+            _copy_downloads(private, cache)
 
 
 @contextmanager
@@ -134,7 +137,7 @@ def lock_plugin_cache(context: ExecutionContext) -> Iterator[None]:
     If the block raises or the process dies, the next caller deletes the packages that it added: they may be truncated,
     and a module without a lock file has no checksum to detect that.
     """
-    cache = _cache(context)
+    cache = _shared_cache(context)
     cache.mkdir(mode=0o700, parents=True, exist_ok=True)
     journal = cache.with_name("complete-plugins")
     with lock_cache_directory(cache.parent, context):
@@ -164,7 +167,7 @@ def _lock_file_text(module: Path) -> str:
     return file.read_text("utf-8", "replace") if file.is_file() else ""
 
 
-def _cache(context: ExecutionContext) -> Path:
+def _shared_cache(context: ExecutionContext) -> Path:
     return context.cache / "terraform" / "plugins"
 
 
@@ -173,20 +176,20 @@ def _packages(cache: Path) -> set[str]:
     return {path.relative_to(cache).as_posix() for path in cache.glob("*/*/*/*/*") if path.is_dir()}
 
 
-def _provider(package: str) -> str:
+def _without_platform(package: str) -> str:
     return package.rpartition("/")[0]
 
 
-def _link_packages(context: ExecutionContext, packages: set[str]) -> Path:
+def _private_cache(context: ExecutionContext, packages: set[str]) -> Path:
     """Create a private cache with links to packages of the shared one."""
     private = Path(tempfile.mkdtemp(prefix="plugins-", dir=context.temporary))
     for package in packages:
         (private / package).parent.mkdir(parents=True, exist_ok=True)
-        (private / package).symlink_to(_cache(context) / package)
+        (private / package).symlink_to(_shared_cache(context) / package)
     return private
 
 
-def _share(private: Path, cache: Path) -> None:
+def _copy_downloads(private: Path, cache: Path) -> None:
     for package in _packages(private):
         if not (private / package).is_symlink() and not os.path.lexists(cache / package):
             shutil.copytree(private / package, cache / package)

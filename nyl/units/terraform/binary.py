@@ -49,10 +49,10 @@ COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
 
 Above the memory limit Go collects as often as necessary, so large plans need no more memory than usual.
 """
-_PARSED = ("version", "show", "output", "workspace_list", "state_pull")
-PRIVATE = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED}}
+_PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
+PRIVATE = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
 """Keeps the user's extra arguments away from commands whose output nyl parses."""
-_VERSION = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
+_VERSION_FIELD = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
 _MAIN_PACKAGE = {
     "terraform": "github.com/hashicorp/terraform",
     "tofu": "github.com/opentofu/opentofu/cmd/tofu",
@@ -60,20 +60,26 @@ _MAIN_PACKAGE = {
 }
 _BUILD_INFO_BYTES = 16 * 1024 * 1024
 """How far from the end of an executable to search for Go's build information. It precedes about 3 MiB of data."""
-_CONST = re.compile(rb'\bconst"?\s*[=:]')
-_ALWAYS = ("init", "plan", "apply", "destroy", "refresh", "import", "console")
-_LOAD_MODULE = (
+_CONST_ATTRIBUTE = re.compile(rb'\bconst"?\s*[=:]')
+"""Matches `const = true`, or `"const": true` in JSON, with which Terraform evaluates a variable while loading."""
+_ALWAYS_ACCEPT_VAR_FILE = ("init", "plan", "apply", "destroy", "refresh", "import", "console")
+_COMMANDS_LOADING_MODULE = (
     *("get", "graph", "show", "taint", "test", "validate", "providers", "providers lock", "providers mirror"),
     *("providers schema", "state mv", "state pull", "state push", "state replace-provider", "state rm"),
 )
-_LOAD_BACKEND = (
+_COMMANDS_LOADING_BACKEND = (
     *("force-unlock", "output", "untaint", "state list", "state show"),
     *("workspace delete", "workspace list", "workspace new", "workspace select"),
 )
-_SINCE = {
-    "terraform": dict.fromkeys((*_LOAD_MODULE, "modules", "query"), (1, 15)),
-    "tofu": dict.fromkeys((*_LOAD_MODULE, *_LOAD_BACKEND), (1, 8)),
+_ACCEPT_VAR_FILE_SINCE = {
+    "terraform": dict.fromkeys((*_COMMANDS_LOADING_MODULE, "modules", "query"), (1, 15)),
+    "tofu": dict.fromkeys((*_COMMANDS_LOADING_MODULE, *_COMMANDS_LOADING_BACKEND), (1, 8)),
 }
+"""The first version in which each of the other commands accepts `-var-file`. Earlier versions reject it.
+
+OpenTofu 1.8 and Terraform 1.15 evaluate variables while they load a module (in module sources and, for OpenTofu, in the
+backend and encryption blocks), so most commands need the option.
+"""
 _EPHEMERAL_SINCE = {"terraform": (1, 10), "tofu": (1, 11)}
 _PRODUCTS = {"terraform": "Terraform", "tofu": "OpenTofu"}
 _VERSION_MANAGERS = {
@@ -181,7 +187,6 @@ def select_binary(
         try:
             return pinned, find_binary(program, pinned, context, folder)
         except TerraformError as error:
-            # The tool enforces the constraint itself, and may accept another version, as with an override file.
             if not error.is_unusable_tool:
                 raise
     unit = _with_file_version(program, unit, context, folder)
@@ -227,10 +232,10 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
     if native == first.path:
         return first
     if native is not None:
-        match = _VERSION.search(_version_output(first, unit, context, folder))
-        version = query_version(Binary(program, native), unit, context, folder)
-        if match and match[1].decode() == version:
-            return Binary(program, native, version)
+        script_version = _VERSION_FIELD.search(_version_output(first, unit, context, folder))
+        native_version = query_version(Binary(program, native), unit, context, folder)
+        if script_version and script_version[1].decode() == native_version:
+            return Binary(program, native, native_version)
     return Binary(program, first.path, query_version(first, unit, context, folder))
 
 
@@ -314,7 +319,7 @@ def version_cache_file(binary: Binary, context: ExecutionContext) -> Path:
 def planned_by(file: Path) -> str | None:
     """Return the release that wrote a plan file, or None if the file is missing, encrypted or from a prerelease."""
     with suppress(OSError, BadZipFile, KeyError, zlib.error), ZipFile(file) as plan, plan.open("tfstate") as state:
-        match = _VERSION.search(state.read(256))
+        match = _VERSION_FIELD.search(state.read(256))
         # The state omits a suffix such as `-beta1`. Field 14 of the plan, a Protocol Buffers message, has it.
         if match and bytes([14 << 3 | 2, len(match[1])]) + match[1] in plan.read("tfplan"):
             return match[1].decode()
@@ -333,11 +338,11 @@ def var_command(
 
     `texts` are the root module's files. `version` may start a process, so it is only called when needed.
     """
-    evaluates_early = program == "tofu" or any(_CONST.search(text) for text in texts)
-    since = _SINCE[program] if evaluates_early else {}
+    evaluates_early = program == "tofu" or any(_CONST_ATTRIBUTE.search(text) for text in texts)
+    since = _ACCEPT_VAR_FILE_SINCE[program] if evaluates_early else {}
     for words in (arguments[:2], arguments[:1]):
         command = " ".join(words)
-        if command in _ALWAYS or (command in since and release(version()) >= since[command]):
+        if command in _ALWAYS_ACCEPT_VAR_FILE or (command in since and release(version()) >= since[command]):
             return words
     return ()
 
@@ -364,23 +369,25 @@ def _find_version(
     wanted = unit.spec["version"]
     runner = context.runner_variables if isinstance(context, UnitContext) else {}
     variables = {**runner, **context.variables}
-    found: dict[Path, str] = {}
+    found: dict[Path, str] = {}  # describes each other executable for the error message
     for path in chain(on_path, installed_versions(program, wanted, variables)):
-        if _location(path) in found:
+        if _with_resolved_directory(path) in found:
             continue
         try:
             version = query_version(Binary(program, path), unit, context, folder)
         except TerraformError as error:  # a shim fails if no version is selected, although the wanted one may exist
             if not error.is_unusable_tool:
                 raise
-            found[_location(path)] = f"an unusable executable ({error})"
+            found[_with_resolved_directory(path)] = f"an unusable executable ({error})"
             continue
         if version == wanted:
             return Binary(program, path, version)
-        found[_location(path)] = f"{path} ({version})"
+        found[_with_resolved_directory(path)] = f"{path} ({version})"
     for path in installed_versions(program, _ANY_VERSION, variables):
-        found.setdefault(_location(path), str(path))
-    reason = _missing_version(f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables)
+        found.setdefault(_with_resolved_directory(path), str(path))
+    reason = _missing_version_message(
+        f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables
+    )
     file = folder and _version_file(program, context, folder)
     if file and file.version == wanted:
         reason += (
@@ -390,8 +397,7 @@ def _find_version(
     raise _version_error(reason)
 
 
-def _missing_version(tool: str, found: Sequence[str], *, in_actions: bool) -> str:
-    """The advice does not include another `spec.version`, because a teardown or verification uses the recorded one."""
+def _missing_version_message(tool: str, found: Sequence[str], *, in_actions: bool) -> str:
     others = f"; found {enumerated(found, _MAX_LISTED)}" if found else ""
     advice = "install it with a version manager such as tenv or mise, or add its directory to PATH"
     if in_actions:
@@ -410,8 +416,8 @@ def _on_path(program: str, variables: Mapping[str, str]) -> Iterator[Path]:
         yield wrapped if is_script(path) and _is_program(wrapped) and not is_script(wrapped) else path
 
 
-def _location(path: Path) -> Path:
-    """Resolve only the directory, as in /bin and /usr/bin. A shim can be a symlink that depends on its name."""
+def _with_resolved_directory(path: Path) -> Path:
+    """Resolve a linked directory such as /bin, but not the file: a shim can depend on its symlink's name."""
     return path.parent.resolve() / path.name
 
 
