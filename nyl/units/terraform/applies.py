@@ -1,6 +1,13 @@
-"""Apply a saved plan, and find out from the tool's messages what it changed.
+"""Apply a saved Terraform or OpenTofu plan, and find out from the messages of `apply -json` what it changed.
 
-If an apply cannot write the state to its backend, nyl rescues the copy that the tool left in the temporary checkout.
+`run_apply` runs the tool, and passes each line of its output to `ApplyMessages.text`. A teardown calls it through
+`apply_plan`. An execution calls it through `apply_and_claim`, which also updates the unit's claim on the state.
+
+Two failures need a person, so nyl does not retry them:
+
+* The backend *rejected* the new state. The tool leaves a copy in the temporary checkout, which nyl pushes again or
+  backs up. Without that state, a retry would create the new resources again.
+* An `action` block did not finish after its resource changed. No later plan would invoke it.
 """
 
 import json
@@ -54,13 +61,18 @@ _REDUNDANT_MESSAGES = ("version", "planned_change")
 _CHANGE_VERBS = ("create", "update", "replace", "delete")
 _DEPOSED = re.compile(r"^  # (.+) \(deposed object \w+\) will be destroyed$", re.MULTILINE)
 _ACTION_COUNT = re.compile(rb"^Plan: .* Actions: \d+ to invoke", re.MULTILINE)
+"""Matches the summary of a plan that invokes `action` blocks."""
 _MAX_SUMMARY_CHARACTERS = 300
 _SNAPSHOT_SECONDS = 20
 """An apply that takes longer also saves intermediate states, and each raises the serial."""
 
 
 class ApplyMessages:
-    """Formats the messages of `apply -json` and collects the outputs, saving a process and a backend request."""
+    """Formats the messages of `apply -json`, and records the changes, errors and outputs that they report.
+
+    Collecting the outputs here saves running `output -json`. `held` withholds their text from the log until nyl knows
+    which values to mask.
+    """
 
     def __init__(self, held: HeldOutput | None = None) -> None:
         self._held = held
@@ -86,6 +98,7 @@ class ApplyMessages:
         if not self._errors:
             return ""
         paragraphs = list(self._errors)
+        # Never report "no changes": a failed resource, such as a Helm release, may be partly changed.
         if changes := [" ".join(change) for change in self._completed]:
             paragraphs.append("\n  ".join(["Applied before the failure:", *changes]))
         return "\n\n".join(paragraphs)
@@ -94,7 +107,8 @@ class ApplyMessages:
         """Return the completed deletions and replacements. A resource that was not created again counts as deleted."""
         created = {address for action, address in self._completed if action in ("create", "replace")}
         deleted = {address for action, address in self._completed if action in ("delete", "replace")}
-        # The messages do not distinguish the leftover of a failed replacement from the resource that still exists.
+        # A deposed object is the leftover of a failed replacement. The messages give it the address of the resource
+        # that still exists, so only the plan's text distinguishes them.
         deposed = set(_DEPOSED.findall(printed_plan.decode(errors="replace")))
         if not self._is_supported_format:
             return []
@@ -154,7 +168,7 @@ class ApplyMessages:
         return self._outputs if self._is_supported_format and not self._hides_outputs else None
 
     def text(self, line: bytes) -> str | None:
-        """Format a message, or return None if it is redundant. Raises if the line is malformed."""
+        """Record a message, and return its text for the log, or None to omit it. Raises if the line is malformed."""
         message = json.loads(line, parse_float=finite, parse_constant=no_constant)
         kind = message.get("type")
         self._message_types.add(kind)
@@ -210,16 +224,16 @@ class Applied(Struct, frozen=True):
     keeps_resources: bool
     """Whether it is known that no resource was deleted, replaced or created again."""
     removes_output: bool
-    """Whether the state lost an output or a key, and its readers must wait for that."""
+    """Whether an output or one of its keys was removed, so that units that read this state wait for an approval."""
 
 
 def apply_plan(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput | None = None) -> Mapping[str, Any]:
-    """Apply a saved plan and return the non-sensitive outputs. `held` receives their text. Raises TerraformError."""
+    """Like `run_apply`, but return only the non-sensitive outputs."""
     return run_apply(workdir, plan, version, held).outputs
 
 
 def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput | None = None) -> ApplyMessages:
-    """Like `apply_plan`, but return everything that the tool reported.
+    """Apply a saved plan, and return what the tool reported. `version` is the tool's. Raises TerraformError.
 
     An empty plan is applied too: it re-encrypts the state, and records `depends_on` and `create_before_destroy`.
     """
@@ -227,6 +241,7 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
     if plan.is_empty and (plan.destroy or plan.is_remote):  # HCP Terraform rejects a saved plan without changes
         return messages
     if _ACTION_COUNT.search(plan.printed or b""):
+        # The JSON plan lists the actions. Read it now, because `show` cannot run after a timeout or a cancellation.
         plan = _with_json_plan(workdir, plan)
     locking = lock_options(workdir, "apply")
     variables = workdir.var_options if _needs_variables(workdir, version) else ()
@@ -260,19 +275,20 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
 
 
 def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
-    """Like `run_apply`, and claim the lineage and serial that the apply writes, even if it fails partway."""
+    """Like `run_apply`, and record the new state's lineage and serial in the unit's claim, even after a failure."""
+    # Print the outputs later: one may be a copy of a value that only the new state marks as sensitive.
     held = HeldOutput(workdir.context)
     started = time.monotonic()
     with recording_new_state(workdir) as on_failure:
         applied = run_apply(workdir, plan, version, held)
         predicted = _predicted_lineage_and_serial(plan, applied, time.monotonic() - started)
         on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.
-    # If this reads the state, it also masks its sensitive values, so the outputs can be printed afterwards.
+    # Without a prediction, this reads the state and masks its sensitive values. Then the outputs can be printed.
     new_state = claim_new_state(workdir, predicted)
     held.release()
     if plan.is_empty:
         return Applied(applied, keeps_outputs=True, keeps_resources=True, removes_output=False)
-    # The plan cannot tell: an unknown value often stays the same, and older providers may change a known one.
+    # Compare actual outputs, not planned ones: an unknown value often stays, and old providers may change a known one.
     outputs = outputs_of(new_state) if "outputs" in new_state else applied.all_outputs
     return Applied(
         applied,
@@ -297,6 +313,7 @@ def _predicted_lineage_and_serial(plan: SavedPlan, applied: ApplyMessages, secon
         return {"lineage": prior.lineage, "serial": prior.serial}
     if applied.all_outputs is None:  # only the state shows whether a sensitive output changed
         return None
+    # New sensitive values can be masked only by reading them from the state.
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)
     if may_need_masks or seconds >= _SNAPSHOT_SECONDS:
         return None
@@ -354,7 +371,8 @@ def _action_error(workdir: Workdir, messages: ApplyMessages) -> TerraformError |
         return None
     address, error = next(iter(messages.actions.errors.items()))
     masked = workdir.context.readable(error.encode(errors="backslashreplace"))
-    # The message is stored in Git, and the other lines can have a command's arguments. The error's detail has them.
+    # Keep only the first line: this message is stored in Git, and later lines can have a command's arguments.
+    # `run_apply` puts the whole error in the detail, which is not stored.
     summary = masked.partition("\n")[0].removesuffix(".")
     return TerraformError(f"`{address}` failed: {abridged(summary, _MAX_SUMMARY_CHARACTERS)}")
 

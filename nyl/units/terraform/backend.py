@@ -1,7 +1,11 @@
-"""The backend and providers that `init` sets up for a module.
+"""Set up the backend and the providers for a module's `init`.
 
-nyl writes a backend block for `spec.backendType`. Providers are installed through a plugin cache that all units on a
-machine share.
+Backend: `write_backend_block` adds a block for `spec.backendType` before `init`. Afterwards, `read_backend` returns the
+configuration that `init` recorded, and `check_backend` rejects one that would lose the state.
+
+Providers: all units on a machine share one plugin cache, which `cache_variables` enables. It has a *package*, such as
+`registry.terraform.io/hashicorp/aws/5.0.0/linux_amd64`, for each provider, version and platform. Concurrent `init`
+commands corrupt a cache, so each runs inside `plugin_cache_for_init`.
 """
 
 import json
@@ -29,6 +33,7 @@ LOCK_FILE = ".terraform.lock.hcl"
 ARCHIVES = "archives"
 """The directory beside the plugin cache that has the providers' archives, named after their SHA-256."""
 _PROVIDER = re.compile(r'^\s*provider\s+"([^"]+)"', re.MULTILINE)
+"""Matches `provider "registry.terraform.io/hashicorp/aws"` in a lock file."""
 
 
 @dataclass(frozen=True)
@@ -85,7 +90,7 @@ def cache_variables(context: ExecutionContext) -> Mapping[str, str]:
     """Return the environment variables that enable the shared plugin cache.
 
     By default `init` overwrites a cached provider that is not in the lock file, even while another unit runs it. The
-    second variable makes it reuse the cached copy. The lock file that this "may break" is discarded with the checkout.
+    `MAY_BREAK` variable makes it reuse the provider. The lock file that this may break is discarded with the checkout.
     """
     return {"TF_PLUGIN_CACHE_DIR": str(_shared_cache(context)), "TF_PLUGIN_CACHE_MAY_BREAK_DEPENDENCY_LOCK_FILE": "1"}
 
@@ -96,9 +101,11 @@ def plugin_cache_for_init(
 ) -> Iterator[Mapping[str, str]]:
     """Yield the environment variables that give an `init` safe use of the cache. Raises TerraformError or OSError.
 
-    An `init` that is expected to download providers locks the cache, so that other units wait and reuse them. Unless
-    `exclusive`, any other runs in parallel on a private cache of symlinks, and its downloads are shared afterwards.
-    Unless `readonly`, the module's lock file gets the checksums that it needs to accept the cached packages.
+    An `init` that is expected to download providers keeps the shared cache locked, so that other units wait and reuse
+    them. Any other `init` runs in parallel, on a private cache of symlinks to the shared packages.
+
+    `exclusive` keeps the lock in any case. Unless `readonly`, the module's lock file gets the checksums that `init`
+    needs to accept the cached packages.
     """
     cache = _shared_cache(context)
     lock_file = module / LOCK_FILE
@@ -108,6 +115,7 @@ def plugin_cache_for_init(
     effective_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
     with lock_plugin_cache(context):
         packages = _packages(cache)
+        # Both sets have provider versions: those cached with a checksum that the lock file lacks, and those not cached.
         mismatched = complete_lock_file(lock_file, effective_cache, archives, readonly=readonly)
         cached = set(map(_without_platform, packages))
         missing = {entry.name for entry in read_lock_file(lock_file)} - cached
@@ -115,6 +123,7 @@ def plugin_cache_for_init(
         if exclusive or unit_configures_cache or needs_download or not first_init_marker.exists():
             private = None
             if mismatched and not unit_configures_cache:
+                # `init` would overwrite a mismatched package that another unit may be running. Hide it from `init`.
                 usable = {package for package in packages if _without_platform(package) not in mismatched}
                 private = _private_cache(context, usable)
             with keeping_archives(lock_file, archives, Path(context.variables["TMPDIR"])):
@@ -123,6 +132,7 @@ def plugin_cache_for_init(
                 _copy_downloads(private, cache)
             first_init_marker.touch()
             return
+    # No download is expected, so this `init` runs without the lock. If it downloads a package anyway, share that.
     private = _private_cache(context, packages)
     yield {"TF_PLUGIN_CACHE_DIR": str(private)}
     if _packages(private) - packages:
@@ -134,8 +144,9 @@ def plugin_cache_for_init(
 def lock_plugin_cache(context: ExecutionContext) -> Iterator[None]:
     """Lock the plugin cache. Raises TerraformError or OSError.
 
-    If the block raises or the process dies, the next caller deletes the packages that it added: they may be truncated,
-    and a module without a lock file has no checksum to detect that.
+    An interrupted download can leave a truncated package, and a module without a lock file has no checksum to detect
+    that. A journal therefore lists the packages from before the `with` block, and is deleted if the block succeeds.
+    If the block raises or the process dies, the next caller finds the journal and deletes every unlisted package.
     """
     cache = _shared_cache(context)
     cache.mkdir(mode=0o700, parents=True, exist_ok=True)

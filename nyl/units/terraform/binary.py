@@ -1,10 +1,16 @@
 """Select the terraform or tofu executable, and determine what its version supports.
 
-A unit with `spec.version` runs any installed executable of that version. Other units run the version that a shell would
-run, so a version manager's shim or a wrapper may come first on PATH.
+`select_binary` is the entry point. It uses the first of these that specifies a version:
 
-OpenTofu 1.8 and Terraform 1.15 evaluate variables while they load a module (in module sources and, for OpenTofu, in the
-backend and encryption blocks), so most commands need `-var-file`. Earlier versions reject it on those commands.
+1. The unit's `spec.version`.
+2. An exact `required_version` in the module, if that version is installed.
+3. A version file, such as `.terraform-version`.
+
+`find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
+shell would run. An executable is either *direct* (the tool itself), a wrapper script, or a version manager's shim,
+which can be a script or a native program.
+
+The module also defines `TerraformError`, which all operations of the Terraform driver raise.
 """
 
 import glob
@@ -45,13 +51,13 @@ from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.inputs import SOURCE
 
 COLLECT_RARELY = {"GOGC": "400", "GOMEMLIMIT": "512MiB"}
-"""Reduces Go's garbage collection, which takes a third of a short command's time.
+"""Environment variables that reduce Go's garbage collection, which takes a third of a short command's time.
 
 Above the memory limit Go collects as often as necessary, so large plans need no more memory than usual.
 """
 _PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
 PRIVATE = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
-"""Keeps the user's extra arguments away from commands whose output nyl parses."""
+"""Environment variables that clear the user's extra arguments for the commands whose output nyl parses."""
 _VERSION_FIELD = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
 _MAIN_PACKAGE = {
     "terraform": "github.com/hashicorp/terraform",
@@ -127,7 +133,7 @@ class TerraformError(TracedError):
         self.started = True
         """False if the operation failed before it changed any resource."""
         self.may_need_mocks = False
-        """Whether `init` or `plan` failed while Terragrunt's `mock_outputs` were removed."""
+        """Whether `init` or `plan` failed after nyl had removed Terragrunt's `mock_outputs`."""
 
     @property
     def is_unusable_tool(self) -> bool:
@@ -140,12 +146,12 @@ class TerraformError(TracedError):
 
     @property
     def without_effect(self) -> Failed:
-        """The outcome of a read-only operation."""
+        """This error as the outcome of a read-only operation, such as a plan."""
         return replace(self._failed, started=False)
 
     @property
     def with_effect(self) -> Failed | Uncertain:
-        """The outcome of an execution or a teardown."""
+        """This error as the outcome of an execution or a teardown, which may have changed resources."""
         if self._interrupted:
             return Uncertain(
                 self._failed.message,
@@ -161,7 +167,7 @@ class Binary(Struct, frozen=True, dict=True):
     program: str
     path: Path
     version: str | None = None
-    """Its version in the module directory, if selecting it required one."""
+    """The version that it reports in the module directory, or None if `find_binary` did not need to query it."""
 
     @cached_property
     def is_direct(self) -> bool:
@@ -180,13 +186,15 @@ class Binary(Struct, frozen=True, dict=True):
 def select_binary(
     program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path
 ) -> tuple[ResolvedUnit, Binary]:
-    """Return a unit with the `spec.version` that its files select, and its executable. Raises TerraformError."""
+    """Return the unit, with `spec.version` defaulted from its files, and its executable. Raises TerraformError."""
     required = module_version(_PRODUCTS[program], list_files(folder, ""), partial(read_file, folder))
     if required is not None and "version" not in unit.spec:
         pinned = replace(unit, spec={**unit.spec, "version": required.version})
         try:
             return pinned, find_binary(program, pinned, context, folder)
         except TerraformError as error:
+            # If the version is not installed, try another. The tool enforces `required_version` itself, and an override
+            # file may have relaxed it.
             if not error.is_unusable_tool:
                 raise
     unit = _with_file_version(program, unit, context, folder)
@@ -240,7 +248,7 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
 
 
 def installed_versions(program: str, version: str, variables: Mapping[str, str]) -> Iterator[Path]:
-    """Yield the executables whose path contains a version that matches a glob. This starts no process.
+    """Yield the executables whose path has a matching version. `version` is a glob. This starts no process.
 
     They are on PATH with a name such as `terraform1.5.7`, or in a version manager's directory.
     """
@@ -259,10 +267,10 @@ def installed_versions(program: str, version: str, variables: Mapping[str, str])
 
 
 def path_variable(binary: Binary, variables: Mapping[str, str], directory: Path) -> dict[str, str]:
-    """Return a PATH on which provisioners find the unit's version, if they would not. Raises OSError.
+    """Return a PATH on which a provisioner finds `binary` first, or {} to keep the PATH. Raises OSError.
 
-    `directory` gets a link, because the executable's own directory may have other programs. A script that comes
-    first on PATH is not shadowed, because it may add credentials or select the version by directory.
+    It starts with `directory`, which gets a symlink, because the executable's own directory may have other programs.
+    A script that is first on PATH stays first, because it may add credentials or select the version by directory.
     """
     first = next(_on_path(binary.program, variables), None)
     if first == binary.path or (first and is_script(first)) or not binary.is_direct:
@@ -317,24 +325,25 @@ def version_cache_file(binary: Binary, context: ExecutionContext) -> Path:
 
 
 def planned_by(file: Path) -> str | None:
-    """Return the release that wrote a plan file, or None if the file is missing, encrypted or from a prerelease."""
+    """Return the version that wrote a plan file, or None if the file is missing, encrypted or from a prerelease."""
     with suppress(OSError, BadZipFile, KeyError, zlib.error), ZipFile(file) as plan, plan.open("tfstate") as state:
         match = _VERSION_FIELD.search(state.read(256))
-        # The state omits a suffix such as `-beta1`. Field 14 of the plan, a Protocol Buffers message, has it.
+        # The state omits a suffix such as `-beta1`, so require the same version in field 14 of `tfplan`, a Protocol
+        # Buffers message. A string field is encoded as its tag (`number << 3 | 2`), its length and its text.
         if match and bytes([14 << 3 | 2, len(match[1])]) + match[1] in plan.read("tfplan"):
             return match[1].decode()
     return None
 
 
 def release(version: str) -> tuple[int, ...]:
-    """Return the numbers of a version, for comparisons."""
+    """Parse a version for comparisons: `1.9.0-beta1` becomes `(1, 9, 0)`."""
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
 def var_command(
     program: str, arguments: tuple[str, ...], texts: Iterable[bytes], version: Callable[[], str]
 ) -> tuple[str, ...]:
-    """Return the leading arguments that form a command that accepts `-var-file`; empty for other commands.
+    """Return the command in `arguments`, such as `("state", "mv")`, if it accepts `-var-file`, or else `()`.
 
     `texts` are the root module's files. `version` may start a process, so it is only called when needed.
     """
@@ -398,6 +407,7 @@ def _find_version(
 
 
 def _missing_version_message(tool: str, found: Sequence[str], *, in_actions: bool) -> str:
+    # Changing `spec.version` is not suggested, because a teardown or `nyl verify` uses the recorded version.
     others = f"; found {enumerated(found, _MAX_LISTED)}" if found else ""
     advice = "install it with a version manager such as tenv or mise, or add its directory to PATH"
     if in_actions:
@@ -411,7 +421,7 @@ def _search_path(variables: Mapping[str, str]) -> Iterator[Path]:
 
 def _on_path(program: str, variables: Mapping[str, str]) -> Iterator[Path]:
     for path in filter(_is_program, (directory / program for directory in _search_path(variables))):
-        # The setup actions install a wrapper and move the executable to this name.
+        # The GitHub Actions setup-terraform and setup-opentofu install a wrapper, and rename the tool to this.
         wrapped = path.with_name(f"{program}-bin")
         yield wrapped if is_script(path) and _is_program(wrapped) and not is_script(wrapped) else path
 
