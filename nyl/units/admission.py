@@ -71,7 +71,8 @@ class Admitted:
         if self.is_editable:
             fix += ", or move it to `spec.env.values` if it is not confidential"
         received = sorted(secret_variables.items() & self.variables.items())
-        for name, value in (*self.named_secrets.items(), *((f"variable {name}", value) for name, value in received)):
+        github_secrets = [(f"variable {name}", value) for name, value in received]
+        for name, value in (*self.named_secrets.items(), *github_secrets):
             if 0 < len(value.strip()) < SHORTEST_MASKED:
                 message = f"nyl cannot mask {name}, because it has fewer than {SHORTEST_MASKED} characters."
                 yield Diagnostic(Code.SECRET_UNMASKED, message, fix, Severity.WARNING, environment, unit)
@@ -132,23 +133,29 @@ def admit(
     runner variables; None unsets one. An empty secret is missing unless its key is in `allow_empty`, because CI systems
     pass an undefined secret as an empty string. Messages suggest editing the spec only if it `is_editable`.
     """
-    unset = [name for name in passthrough if not _is_pattern(name) and name not in environ and name not in assigned]
+    required = [entry for entry in passthrough if not _is_pattern(entry)]
+    unset = [name for name in required if name not in environ and name not in assigned]
     missing = [f"environment variable {name} is not set on the runner" for name in unset]
-    passed = {name: environ[name] for entry in (*passthrough, *optional) for name in _matching(entry, environ)}
+
+    passed = {
+        name: environ[name] for entry in (*passthrough, *optional) for name in _selected_variables(entry, environ)
+    }
     merged = {**base_variables(environ), **passed, **assigned}
     variables = {name: as_string(value) for name, value in merged.items() if value is not None}
     missing += [
         f"environment variable {name} contains a NUL character" for name, value in variables.items() if "\0" in value
     ]
-    values, problems = _read_secrets((*secrets.values(), *keys), provider)
-    secret_variables = {name: values[key] for name, key in secrets.items() if key in values}
+
+    values_by_key, problems = _read_secrets((*secrets.values(), *keys), provider)
+    secret_variables = {name: values_by_key[key] for name, key in secrets.items() if key in values_by_key}
     if not problems:
-        problems = _secret_problems(secrets, keys, values, allow_empty, provider, is_editable=is_editable)
-    named_secrets = {f"secret {key}": value for key, value in values.items()}
+        problems = _secret_problems(secrets, keys, values_by_key, allow_empty, provider, is_editable=is_editable)
+
+    named_secrets = {f"secret {key}": value for key, value in values_by_key.items()}
     named_secrets |= {f"variable {name}": value for name, value in passed.items() if _is_credential(name, value)}
     return Admitted(
         variables={**variables, **secret_variables},
-        secrets={key: values[key] for key in keys if key in values},
+        secrets={key: values_by_key[key] for key in keys if key in values_by_key},
         missing=(*missing, *problems),
         named_secrets=named_secrets,
         is_editable=is_editable,
@@ -173,7 +180,7 @@ def requested_variables(spec: Mapping[str, Any], names: Iterable[str]) -> tuple[
     env = spec.get("env", {})
     candidates = dict.fromkeys(names, "")
     entries = (*env.get("passthrough", ()), *env.get("optional", ()))
-    matched = {name for entry in entries for name in _matching(entry, candidates)}
+    matched = {name for entry in entries for name in _selected_variables(entry, candidates)}
     return tuple(sorted(matched.difference(env.get("values", ()), env.get("secrets", ()))))
 
 
@@ -185,11 +192,12 @@ def withheld_secrets(
     A job cannot distinguish a secret behind the gate from an undefined one, so the receipt decides. Before the first
     deployment, the `declared` secrets in `passthrough` count, and those in `optional` do not.
     """
-    received = receipt.secret_variables if receipt else None
-    if received is None:
-        received = tuple(name for name in declared if _admits(spec.get("env", {}).get("passthrough", ()), name))
+    expected = receipt.secret_variables if receipt else None
+    if expected is None:
+        expected = tuple(name for name in declared if _matches_any(spec.get("env", {}).get("passthrough", ()), name))
     withheld = environ.get(WITHHELD_VARIABLES, "").split()
-    return requested_variables(spec, (name for name in received if _admits(withheld, name) and not environ.get(name)))
+    lacking = (name for name in expected if _matches_any(withheld, name) and not environ.get(name))
+    return requested_variables(spec, lacking)
 
 
 def explain_withheld(failed: Failed, spec: Mapping[str, Any], environ: Mapping[str, str]) -> Failed:
@@ -197,11 +205,14 @@ def explain_withheld(failed: Failed, spec: Mapping[str, Any], environ: Mapping[s
     env = spec.get("env", {})
     withheld = environ.get(WITHHELD_VARIABLES, "").split()
     requested = (*env.get("passthrough", ()), *env.get("optional", ()))
-    names = [
-        "secrets" if name == "*" else name
-        for name in withheld
-        if requested and (name == "*" or _admits(requested, name))
-    ]
+    if not requested:
+        return failed
+    names = []
+    for name in withheld:
+        if name == "*":
+            names.append("secrets")
+        elif _matches_any(requested, name):
+            names.append(name)
     if not names or failed.category is not FailureCategory.EXECUTION:
         return failed
     message = f"{failed.message} (this job does not receive {', '.join(names)})"
@@ -226,10 +237,10 @@ def _is_pattern(entry: str) -> bool:
     return "*" in entry
 
 
-def _matching(entry: str, environ: Mapping[str, str]) -> list[str]:
+def _selected_variables(entry: str, environ: Mapping[str, str]) -> list[str]:
     if not _is_pattern(entry):
         return [entry] if entry in environ else []
-    return [name for name in environ if fnmatchcase(name, entry) and not _admits(_BY_NAME_ONLY, name)]
+    return [name for name in environ if fnmatchcase(name, entry) and not _matches_any(_BY_NAME_ONLY, name)]
 
 
 def as_string(value: Any) -> str:
@@ -263,7 +274,7 @@ def denied_requests(spec: Mapping[str, Any], admission: Admission, keys: Collect
     entries = (*env.get("passthrough", ()), *env.get("optional", ()))
     secrets = env.get("secrets", {}).values()
     denied = [f"variable {entry}" for entry in entries if not covers(admission.passthrough, entry)]
-    return denied + [f"secret {key}" for key in (*secrets, *keys) if not _admits(admission.secrets, key)]
+    return denied + [f"secret {key}" for key in (*secrets, *keys) if not _matches_any(admission.secrets, key)]
 
 
 def _read_secrets(keys: Sequence[str], provider: SecretsProvider) -> tuple[Mapping[str, str], list[str]]:
@@ -309,8 +320,8 @@ def covers(globs: Sequence[str], entry: str) -> bool:
     if _is_pattern(entry):
         # `?` and `[...]` would match the entry's `*` as a single character.
         globs = [glob for glob in globs if "?" not in glob and "[" not in glob]
-    return _admits(globs, entry)
+    return _matches_any(globs, entry)
 
 
-def _admits(globs: Sequence[str], name: str) -> bool:
+def _matches_any(globs: Sequence[str], name: str) -> bool:
     return any(fnmatchcase(name, glob) for glob in globs)

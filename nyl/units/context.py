@@ -162,14 +162,14 @@ class UnitContext:
     def run_native(self, command: NativeCommand, write: Callable[[str], None]) -> ToolResult:
         """Run a command for `nyl exec`, streaming its masked stdout to `write` separately from stderr."""
         # Stdout may be data, such as a pulled state, in which a masked subscription ID would be corruption.
-        masker = DisplayMasker(_secrets_of(self.masker))
+        masker = DisplayMasker(_only_secrets(self.masker))
         result = self._run(command, LastLines(self.sink), MaskedStream(write, masker))
         for file, destination in command.keeps.items():
-            self._preserve(file, destination)
+            self._save_if_written(file, destination)
         return result
 
-    def _preserve(self, file: Path, destination: Path) -> None:
-
+    def _save_if_written(self, file: Path, destination: Path) -> None:
+        """Copy a file such as Terraform's `errored.tfstate` out of the temporary checkout."""
         if not file.is_file():
             return
         try:
@@ -228,7 +228,9 @@ class UnitContext:
     def located(self, path: str, source: str = "") -> Path:
         """Resolve a declared path in the checkout of a source field, or of the source commit by default."""
         directory = self.checkouts[source] if source else self.checkout
-        return self.roots.get(source, directory) / path.lstrip("/") if path.startswith("/") else directory / path
+        if path.startswith("/"):
+            return self.roots.get(source, directory) / path.lstrip("/")
+        return directory / path
 
     def readable(self, output: bytes) -> str:
         """Prepare captured output for display: mask it and remove escape sequences and control characters."""
@@ -257,7 +259,8 @@ class UnitContext:
         stopped = self._check_change(plan, text)
         if not isinstance(stopped, AwaitingApproval):
             self.is_showing_plan = False
-        return (self.before_effects() if self.before_effects else None) or stopped
+        failure = self.before_effects() if self.before_effects else None
+        return failure or stopped
 
     def _check_change(
         self, plan: Callable[[], PlanOutcome], text: Callable[[], str] | None
@@ -311,7 +314,7 @@ class UnitContext:
 def without_secrets(context: ExecutionContext, output: bytes) -> str:
     """Like `readable`, but mask only the secrets that cannot be stored, so that a digest depends on no other value."""
     if isinstance(context, UnitContext):
-        return readable(output, _secrets_of(context.masker))
+        return readable(output, _only_secrets(context.masker))
     return context.readable(output)
 
 
@@ -326,7 +329,8 @@ def show_progress(context: ExecutionContext, line: str) -> None:
         context.sink(context.readable(line.encode()))
 
 
-def _secrets_of(masker: Masker) -> Masker:
+def _only_secrets(masker: Masker) -> Masker:
+    """Drop the values that are masked only for display and that outputs may contain, such as a subscription ID."""
     return masker.secrets if isinstance(masker, DisplayMasker) else masker
 
 

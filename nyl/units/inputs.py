@@ -134,6 +134,8 @@ class Inputs:
         """The inputs of verification, inspection and teardown."""
         if self.execution_only:
             return replace(self, sources=(), files=())
-        # Discovery cannot add to a full checkout, and its errors must not block a teardown.
-        files = (files if self.private or files.source else replace(files, discover=None) for files in self.files)
+        files = []
+        for selection in self.files:
+            needs_discovery = self.private or selection.source
+            files.append(selection if needs_discovery else replace(selection, discover=None))
         return replace(self, files=tuple(files))

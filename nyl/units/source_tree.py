@@ -83,8 +83,12 @@ class SourceTree:
 
     def content_id(self, path: str) -> str | None:
         """Return the blob ID of a file, following symlinks, or '' if its content must not be cached on disk."""
-        oid = self._blob(path)
-        return "" if oid is not None and (oid in self._private_blobs or self._is_filtered(path)) else oid
+        oid = self._blob_id(path)
+        if oid is None:
+            return None
+        if oid in self._private_blobs or self._is_filtered(path):
+            return ""
+        return oid
 
     def is_directory(self, path: str) -> bool:
         """Return whether a resolved path is a directory."""
@@ -92,7 +96,7 @@ class SourceTree:
 
     def is_file(self, path: str) -> bool:
         """Return whether a path is a regular file or a symlink to one."""
-        return self._blob(path) is not None
+        return self._blob_id(path) is not None
 
     def resolve(self, path: str) -> ResolvedPath:
         """Resolve symlinks, `.` and `..` as the operating system does in a clone."""
@@ -125,23 +129,26 @@ class SourceTree:
 
     def read(self, path: str) -> bytes | None:
         """Read a file, following symlinks. Returns None if the path is not a file."""
-        oid = self._blob(path)
+        oid = self._blob_id(path)
         content = self._filtered_content(path)
-        return content if oid is None or content is not None else self.read_blobs([oid])[oid]
+        if content is not None:
+            return content
+        return None if oid is None else self.read_blobs([oid])[oid]
 
     def parse(self, namespace: str, paths: Iterable[str], parser: Callable[[bytes], Any]) -> dict[str, Any]:
         """Return `parser(content)` for each path that is a file, cached on disk by blob id.
 
         Results pass through JSON and must not be modified. Change `namespace` whenever the parser's output changes.
         """
-        blobs = {path: oid for path in paths if (oid := self._blob(path)) is not None}
+        blobs = {path: oid for path in paths if (oid := self._blob_id(path)) is not None}
         filtered = self._parsed_filtered
         for path in blobs:
-            if (content := self._filtered_content(path)) is not None and (namespace, path) not in filtered:
+            content = self._filtered_content(path)
+            if content is not None and (namespace, path) not in filtered:
                 filtered[namespace, path] = json.loads(json.dumps(parser(content)))
-        stored = {path: oid for path, oid in blobs.items() if (namespace, path) not in filtered}
-        parsed = self._parse_blobs(namespace, stored.values(), parser)
-        return {path: parsed[stored[path]] if path in stored else filtered[namespace, path] for path in blobs}
+        unfiltered = {path: oid for path, oid in blobs.items() if (namespace, path) not in filtered}
+        by_oid = self._parse_blobs(namespace, unfiltered.values(), parser)
+        return {path: by_oid[oid] if path in unfiltered else filtered[namespace, path] for path, oid in blobs.items()}
 
     def remember(self, key: Hashable, compute: Callable[["SourceTree"], _T]) -> _T:
         """Return `compute(self)`, kept in memory by `key`. All callers share the result."""
@@ -157,10 +164,9 @@ class SourceTree:
         name = digest([self.commit, key])
         data = table.get(name)
         if data is None:
-            # `compute` can also read other trees, such as the project's variable files for a remote module.
-            before = _filtered_reads.get()
+            reads_before = _filtered_reads.get()
             data = json.dumps(compute()).encode()
-            if _filtered_reads.get() == before:
+            if _filtered_reads.get() == reads_before:
                 table.put(name, data)
         return json.loads(data)
 
@@ -200,7 +206,7 @@ class SourceTree:
         parsed.update({oid: json.loads(data) for oid, data in stored.items()})
         return parsed
 
-    def _blob(self, path: str) -> str | None:
+    def _blob_id(self, path: str) -> str | None:
         resolved = self.resolve(path).path
         entry = None if resolved is None else self.entries.find(resolved)
         return entry.oid if entry is not None and entry.is_regular else None
