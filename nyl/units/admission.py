@@ -1,4 +1,19 @@
-"""Select the environment variables and secrets that a unit's tools receive."""
+"""Select the environment variables and secrets that a unit's tools receive.
+
+A tool inherits only a few variables, such as PATH, from the *runner* on which nyl runs. Its unit requests the others:
+
+    env:
+      passthrough: [AWS_REGION]             # from the runner, which must set it
+      optional: [AWS_*]                     # from the runner, if set
+      values: {STAGE: dev}
+      secrets: {PGPASSWORD: db-password}    # `db-password` is the secret's key in the secrets provider
+
+1. `check_admission` checks these requests against the allow list in the Environment's `spec.admission`.
+2. `admit_unit` collects the values before the unit starts, and lists those that are missing.
+
+On GitHub, jobs that only plan or verify may lack secrets that deployments receive. `missing_credentials`,
+`withheld_secrets` and `explain_withheld` account for these *withheld* variables.
+"""
 
 import json
 import os
@@ -20,7 +35,7 @@ from nyl.units.machine import proxy_credentials
 from nyl.units.outcomes import Failed, FailureCategory
 
 WITHHELD_VARIABLES = "NYL_WITHHELD_VARIABLES"
-"""Lists the variables that CI withholds from this job. The Action sets it to plan or verify. `*` means all secrets."""
+"""Lists the withheld variables, or `*` for all secrets. nyl's GitHub Action sets it in jobs that plan or verify."""
 
 _BASE = ("PATH", "HOME", "LANG", "USER", "LOGNAME")
 _DEFAULTS = {"PATH": "/usr/local/bin:/usr/bin:/bin", "LANG": "C.UTF-8"}
@@ -48,7 +63,7 @@ class Admitted:
     """A unit's environment variables and secrets. The unit must not start if any is `missing`."""
 
     variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The base and machine variables, and those declared in `spec.env`. The context adds TMPDIR."""
+    """The environment of the unit's tools, except TMPDIR, which the execution context adds."""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The secrets that the driver requested, by key."""
     missing: tuple[str, ...] = ()
@@ -56,7 +71,7 @@ class Admitted:
     named_secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The values to mask, by a name for messages such as `secret db-password`."""
     is_editable: bool = True
-    """Whether the user can edit the spec. A recorded one is fixed."""
+    """False if the spec comes from nyl's state, so that messages must not suggest editing it."""
 
     @property
     def secret_values(self) -> tuple[str, ...]:
@@ -64,7 +79,10 @@ class Admitted:
         return tuple(dict.fromkeys((*self.named_secrets.values(), *proxy_credentials(self.variables))))
 
     def warnings(self, environment: str, unit: str, secret_variables: Mapping[str, str]) -> Iterator[Diagnostic]:
-        """Warn about each secret, and each of the unit's variables from a GitHub secret, that is too short to mask."""
+        """Warn about each secret that the unit receives and that is too short to mask.
+
+        `secret_variables` are the runner's variables that come from GitHub secrets.
+        """
         from nyl.core.masking import SHORTEST_MASKED
 
         fix = "use a longer value"
@@ -93,10 +111,11 @@ def admit_unit(
     *,
     machine: Collection[str] = (),
 ) -> Admitted:
-    """Return the variables for a unit's resolved spec. Without a provider, `env.secrets` is skipped.
+    """Collect the variables and secrets for a unit's resolved spec. Without a provider, `env.secrets` is skipped.
 
-    Pass `recorded` if the spec comes from the state, where the user cannot edit it. `machine` is the result of
-    `machine_variables`.
+    `environ` is the runner's environment, and `keys` are the secrets that the driver itself reads. Pass the unit's
+    receipt as `recorded` if the spec comes from nyl's state. `machine` lists variables that the unit receives without
+    requesting them, such as SSL_CERT_FILE.
     """
     env = spec.get("env", {})
     allow_empty = env.get("allowEmptySecrets", ())
@@ -127,11 +146,10 @@ def admit(
     allow_empty: Collection[str] = (),
     is_editable: bool = True,
 ) -> Admitted:
-    """Build a unit's environment. `secrets` maps variable names to keys; `keys` are the driver's own secrets.
+    """Like `admit_unit`, with the fields of `spec.env` as arguments. `assigned` is `env.values`.
 
-    The provider is queried only if secrets are needed, and if it fails they are all missing. `assigned` values override
-    runner variables; None unsets one. An empty secret is missing unless its key is in `allow_empty`, because CI systems
-    pass an undefined secret as an empty string. Messages suggest editing the spec only if it `is_editable`.
+    An assigned value overrides the runner's variable, and None unsets it. An empty secret is missing unless its key is
+    in `allow_empty`, because CI systems pass an undefined secret as an empty string.
     """
     required = [entry for entry in passthrough if not _is_pattern(entry)]
     unset = [name for name in required if name not in environ and name not in assigned]
@@ -165,7 +183,10 @@ def admit(
 def missing_credentials(
     spec: Mapping[str, Any], environ: Mapping[str, str], keys: Collection[str], *, has_env_secrets: bool
 ) -> tuple[str, ...]:
-    """Return what a unit would lack, judging by the runner's variables alone. Those that CI withholds count as set."""
+    """Return a message for each variable that a unit would lack, even if this job received the withheld ones.
+
+    Secrets are checked only with `has_env_secrets`, which means that the project reads them from NYL_SECRET_*.
+    """
     withheld = environ.get(WITHHELD_VARIABLES, "").split()
     if "*" in withheld:
         return ()
@@ -176,7 +197,7 @@ def missing_credentials(
 
 
 def requested_variables(spec: Mapping[str, Any], names: Iterable[str]) -> tuple[str, ...]:
-    """Return those of the runner's variables that a unit receives if they are set, sorted."""
+    """Return the `names` that a unit requests from the runner and does not set itself, sorted."""
     env = spec.get("env", {})
     candidates = dict.fromkeys(names, "")
     entries = (*env.get("passthrough", ()), *env.get("optional", ()))
@@ -187,10 +208,11 @@ def requested_variables(spec: Mapping[str, Any], names: Iterable[str]) -> tuple[
 def withheld_secrets(
     spec: Mapping[str, Any], environ: Mapping[str, str], declared: Iterable[str], receipt: ReceiptFacts | None
 ) -> tuple[str, ...]:
-    """Return the GitHub secrets that a unit receives in a deployment, but not in this job.
+    """Return the variables from GitHub secrets that a unit receives in a deployment, but lacks in this job.
 
-    A job cannot distinguish a secret behind the gate from an undefined one, so the receipt decides. Before the first
-    deployment, the `declared` secrets in `passthrough` count, and those in `optional` do not.
+    `declared` lists all variables that GitHub secrets supply. A withheld secret and an undefined one are both empty, so
+    nyl expects only the secrets that the unit received in its last deployment, as recorded in `receipt`. Before the
+    first deployment, nyl expects those in `env.passthrough`, but not those in `env.optional`.
     """
     expected = receipt.secret_variables if receipt else None
     if expected is None:
@@ -253,7 +275,7 @@ def as_string(value: Any) -> str:
 def check_admission(
     unit: RenderedUnit, environment: str, admission: Admission, keys: Collection[str] = ()
 ) -> NylError | None:
-    """Return an error if `spec.admission` denies the unit's variables or secrets, or its driver's `keys`."""
+    """Return an error if the Environment does not allow a unit's variables or secrets, or its driver's `keys`."""
     env = {**unit.spec.get("env", {}), "passthrough": unit.passthrough, "secrets": unit.secrets}
     denied = denied_requests({"env": env}, admission, keys)
     if not denied:
@@ -269,7 +291,7 @@ def check_admission(
 
 
 def denied_requests(spec: Mapping[str, Any], admission: Admission, keys: Collection[str] = ()) -> list[str]:
-    """List the variables and secrets in a spec's `env`, and the secrets in `keys`, that are not admitted."""
+    """List the variables and secrets in a spec's `env`, and the secrets in `keys`, that `admission` does not allow."""
     env = spec.get("env", {})
     entries = (*env.get("passthrough", ()), *env.get("optional", ()))
     secrets = env.get("secrets", {}).values()
@@ -278,6 +300,7 @@ def denied_requests(spec: Mapping[str, Any], admission: Admission, keys: Collect
 
 
 def _read_secrets(keys: Sequence[str], provider: SecretsProvider) -> tuple[Mapping[str, str], list[str]]:
+    """Return the secrets by key, and the provider's error messages. If the provider fails, there are no secrets."""
     if not keys:
         return {}, []
     try:
@@ -316,7 +339,7 @@ def _is_credential(name: str, value: str) -> bool:
 
 
 def covers(globs: Sequence[str], entry: str) -> bool:
-    """Return whether the globs admit every variable that an entry can match, on any runner."""
+    """Return whether the globs allow every variable that an entry can match: `AWS_*` covers `AWS_SSO_*`."""
     if _is_pattern(entry):
         # `?` and `[...]` would match the entry's `*` as a single character.
         globs = [glob for glob in globs if "?" not in glob and "[" not in glob]

@@ -1,4 +1,16 @@
-"""The implementation of the execution context that drivers receive."""
+"""`UnitContext`, through which a driver runs tools and reports to the engine during one operation on a unit.
+
+To execute a Terraform unit, for example:
+
+1. The engine creates a context with the unit's checkout and variables, and sets callbacks such as `check_plan`.
+2. The driver calls `run` for `terraform init` and `plan`. The context masks the output and sends it to `sink`.
+3. The driver calls `claim` with its Terraform state and `confirm` with its plan. Both call back into the engine, and
+   return an outcome if the unit must stop.
+4. The driver applies the plan. The engine then reads `warnings` and `destroyed`.
+
+Drivers from other packages use only the protocol `ExecutionContext`. The functions after the class offer more to nyl's
+own drivers, and fall back to a default for any other implementation of the protocol.
+"""
 
 import os
 import shutil
@@ -53,77 +65,91 @@ def _no_spec() -> None:
 
 @dataclass
 class UnitContext:
-    """One unit's `nyl.units.driver.ExecutionContext`.
+    """One unit's `nyl.units.driver.ExecutionContext`, which documents the fields that have no description here.
 
-    `temporary` must be an empty private directory (see `private_folder`); TMPDIR is created inside it. `sink` receives
-    each masked output line without its newline. If `deadline` is None, `nyl.units.execution` sets it from the unit's
-    timeout. `grace` is the number of seconds between asking a tool to stop and killing it. `restore` resets the
-    checkouts. `roots` maps source pointers ('' for the source commit) to checkout roots; without an entry, a leading
-    slash in a path is ignored. `shared` is the cache directory; if None, the cache is deleted with `temporary`.
+    A *source* is a spec field that refers to files, identified by its JSON Pointer. The source commit has the key ''.
     """
 
     checkout: Path
     temporary: Path
+    """An empty directory from `private_folder`. TMPDIR is created inside it."""
     variables: Mapping[str, str]
     checkouts: Mapping[str, Path] = field(default_factory=dict)
     masker: Masker = field(default_factory=Masker)
     sink: Sink = _discard_output
+    """Receives each masked line of output, without its newline."""
     deadline: float | None = None
+    """If None, `nyl.units.execution` sets it from the unit's timeout."""
     grace: float = GRACE_SECONDS
+    """The seconds between asking a tool to stop and killing it."""
     cancellation: CancellationToken = field(default_factory=CancellationToken)
     warnings: list[Diagnostic] = field(default_factory=list)
     approved_digest: str | None = None
     revision: str = ""
     receipt: ReceiptFacts = field(default_factory=ReceiptFacts)
     shared: Path | None = None
+    """The directory for `cache`. If None, the cache is deleted with `temporary`."""
     source: "SourceProject | None" = None
     execution_key: str = ""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     fingerprint: str | None = None
     restore: Callable[[], object] = _skip_restore
+    """Resets the checkouts for `start_over`."""
     roots: Mapping[str, Path] = field(default_factory=dict)
+    """The repository root in each source's checkout."""
     withheld: frozenset[str] = frozenset()
     check_claims: Callable[[Mapping[str, str]], Failed | None] | None = None
+    """Called by `claim`. Returns a failure if the unit must not use the resources."""
     capture_filter: Callable[[bytes], bytes] | None = None
+    """Set by `filtering_capture`."""
     check_plan: Callable[[Planned, Callable[[], str] | None], Failed | AwaitingApproval | None] | None = None
+    """Called by `confirm` to check a plan against approvals and policies."""
     runner_values: RunnerValues | None = None
+    """Masks the runner's `TF_VAR_*` values in a plan's resource addresses."""
     is_setting_up: bool = False
-    """Whether the lines that `sink` receives now only report preparation."""
+    """The driver sets this while its output only reports preparation, as that of `terraform init` does."""
     wants_only_claims: bool = False
-    """Whether `claim` will stop the operation, so that the driver should call it as early as it can."""
+    """Whether the engine started a plan only to learn the unit's claims.
+
+    `claim` then returns a failure to abort the plan, so the driver should call it as early as it can.
+    """
     named_secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The admitted values in `masker`, by a name for messages such as `secret db-password`."""
+    """The unit's secrets, by a name for messages such as `secret db-password`. `masker` already has them."""
     secret_variables: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The runner's variables that come from GitHub secrets. They are masked in text, but an output may contain them."""
+    """The runner's variables that come from GitHub secrets. Logs mask them, but a unit's outputs may contain them."""
     runner_variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The runner's environment, for locating a tool. Tools receive only `variables`."""
     before_effects: Callable[[], Failed | None] | None = None
-    """The last check of `confirm`. It does not need the plan."""
+    """Called last by `confirm`, for example to fail a unit whose plan read a file that could not be decrypted."""
     claims_are_empty: bool = False
-    """With `wants_only_claims`, the driver sets this before `claim` if the claimed state lists no resources."""
+    """With `wants_only_claims`, the driver sets this before `claim` if its Terraform state has no resources."""
     durable: Path | None = None
     """The directory for `backups`. If None, they are stored in the cache."""
     destroyed: list[ResourceChange] = field(default_factory=list)
-    """The deletions and replacements that the tool reported as complete, whatever the outcome. Not masked."""
+    """The driver adds each deletion and replacement that its tool completed, even if the unit fails. Not masked."""
     is_preview: bool = False
     obeys_exclusions: bool = True
-    """False for a teardown that Terragrunt's `exclude` blocks in the deployed commit do not decide."""
+    """Whether a Terragrunt `exclude` block in the checkout stops the unit.
+
+    A teardown checks out the deployed commit. It ignores that commit's blocks in a preview, and if the engine has
+    already checked the blocks in the current commit.
+    """
     other_preview_spec: Callable[[], Mapping[str, Any] | None] = _no_spec
-    """For an execution in a preview: renders the unit's spec for a preview with another name, or returns None."""
+    """Renders the executing unit's spec as if its preview had another name, to find image tags that previews share."""
     stops_with_sigint: bool = False
-    """The driver sets this if its tools shut down as Terraform does. See `nyl.core.process.shutdown`."""
+    """The driver sets this if its tools shut down gracefully on SIGINT, as Terraform does."""
     key_with: Callable[[Mapping[str, Any]], str] | None = None
-    """For an execution: returns the execution key that the unit would have with these spec fields."""
+    """During an execution: returns the execution key that the unit would have with the given spec fields."""
     commits: Mapping[str, str] = field(default_factory=dict)
-    """For an execution: the commit of each source in `roots`."""
+    """During an execution: each source's commit."""
     listings: "Mapping[str, TreeListing]" = field(default_factory=dict, repr=False)
-    """For an execution: all files of those commits, including the files that a private checkout lacks."""
+    """During an execution: all files in each source's commit, even if only the unit's inputs are checked out."""
     sensitive_reads: tuple[str, ...] = ()
     """The names of the sensitive outputs in the Terraform states that the unit reads."""
     watching_reads: Callable[[], AbstractContextManager[None]] = nullcontext
-    """See the function `watching_reads`."""
+    """Implements the function `watching_reads` below."""
     is_showing_plan: bool = False
-    """The driver sets this before it prints a plan. `confirm` resets it, unless the unit stops at that plan."""
+    """Marks output as part of a plan. The driver sets it, and `confirm` clears it unless the plan awaits approval."""
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
@@ -219,14 +245,14 @@ class UnitContext:
             return replace(result, start_error=self.masker.mask(result.start_error))
         lines.mask_again(self.masker)
         tail = lines.lines
-        # A shell that cannot start a script, or Terraform a provider, does not mention the mount.
+        # If a `noexec` mount keeps a script or a Terraform provider from starting, the error omits that cause.
         was_denied = result.exit_code != 0 and any(sign in lines.text.lower() for sign in _DENIED_START)
         if was_denied and is_noexec(self.temporary):
             self.warn("The temporary directory is mounted with `noexec`, so programs in it cannot start.", NOEXEC_FIX)
         return replace(result, last_line=tail[-1] if tail else "", last_lines=tail, last_output=lines.text)
 
     def located(self, path: str, source: str = "") -> Path:
-        """Resolve a declared path in the checkout of a source field, or of the source commit by default."""
+        """Resolve a path in a source's checkout. A leading slash refers to its entry in `roots`, if any."""
         directory = self.checkouts[source] if source else self.checkout
         if path.startswith("/"):
             return self.roots.get(source, directory) / path.lstrip("/")
@@ -289,10 +315,7 @@ class UnitContext:
         self.warnings.append(Diagnostic(Code.UNIT_OUTPUT, masked, fix, Severity.WARNING))
 
     def warn_about_stored_secrets(self, outputs: Mapping[str, object]) -> None:
-        """Warn about each output that contains one of the `secret_variables` that the unit receives.
-
-        A value that a unit has masked with `add-mask` gets a warning too.
-        """
+        """Warn about each output that contains a GitHub secret of the unit, or a value masked with `::add-mask::`."""
         received = {name: value for name, value in self.secret_variables.items() if self.variables.get(name) == value}
         for name, value in outputs.items():
             for variable in revealed_secrets(received, value):
@@ -312,7 +335,7 @@ class UnitContext:
 
 
 def without_secrets(context: ExecutionContext, output: bytes) -> str:
-    """Like `readable`, but mask only the secrets that cannot be stored, so that a digest depends on no other value."""
+    """Like `readable`, for text that is hashed. It masks only secrets, so that no other value affects the digest."""
     if isinstance(context, UnitContext):
         return readable(output, _only_secrets(context.masker))
     return context.readable(output)
@@ -352,7 +375,7 @@ def filtering_capture(context: ExecutionContext, keep: Callable[[bytes], bytes])
 
 @contextmanager
 def capturing_script(context: ExecutionContext, keep: Callable[[bytes], bytes]) -> Iterator[None]:
-    """Like `filtering_capture`, for a project's script, whose stdout may contain `add-mask` commands."""
+    """Like `filtering_capture`, for a project's script, which may print `::add-mask::VALUE` to have a value masked."""
     commands = MaskCommands(context.masker if isinstance(context, UnitContext) else Masker())
 
     def read(chunk: bytes) -> bytes:
@@ -384,7 +407,7 @@ def private_folder() -> AbstractContextManager[Path]:
 
 
 def keep(left: Path, place: Path) -> None:
-    """Copy a file to a new path that only this user can read, and sync it to disk. Raises OSError."""
+    """Copy the file `left` to a new file `place` that only this user can read, and sync it to disk. Raises OSError."""
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     place.touch(mode=0o600, exist_ok=False)
     with place.open("wb") as file, left.open("rb") as source:

@@ -1,4 +1,18 @@
-"""The driver protocol and the values passed to drivers. Return types are in `nyl.units.outcomes`."""
+"""The protocols that a driver implements, and the values that it receives. Return types are in `nyl.units.outcomes`.
+
+Every driver implements `Driver`. nyl validates a unit against its `schema`, checks out the files in its `inputs`, and
+calls `execute` with an `ExecutionContext`, through which the driver runs its tools:
+
+    def execute(self, unit, context):
+        result = context.run(["make", "deploy"])
+        ...
+        return Succeeded()
+
+To support a further operation, a driver returns a `Capability` and implements its protocol, such as `Plans`.
+
+Spec fields are identified by JSON Pointers. A *source field*, such as `/source`, refers to a directory in the source
+commit or in another revision. An *effect* is a change to the resources that a unit deploys.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -31,17 +45,16 @@ _Method = TypeVar("_Method", bound=Callable[..., object])
 
 
 class Capability(StrEnum):
-    """An optional driver operation. `DIGEST` requires `PLAN`, and `POLICY` requires `DIGEST`.
-
-    With `POLICY`, every `Planned` must have a `document`, or a unit that a policy selects fails with `driver-error`.
-    """
+    """An optional driver operation."""
 
     PLAN = "plan"
     VERIFY = "verify"
     INSPECT = "inspect"
     TEARDOWN = "teardown"
     DIGEST = "digest"
+    """An approval can be bound to a plan's change digest. Requires `PLAN`."""
     POLICY = "policy"
+    """Policies can check `Planned.document`, and fail with `driver-error` if it is missing. Requires `DIGEST`."""
 
 
 class RecoveryPolicy(StrEnum):
@@ -71,11 +84,11 @@ class ReceiptFacts:
     outputs: Mapping[str, Any] = field(default_factory=dict)
     artifacts: Mapping[str, Any] = field(default_factory=dict)
     uid: str | None = None
-    """The unit's incarnation, if it has one."""
+    """The ID of the unit's incarnation, if it has one."""
     drifted: bool = False
     """Whether to overwrite manual changes, because drift was detected or an operator forced the run."""
     allows_empty_secrets: bool = False
-    """Whether the unit was recorded by a release that passed empty secrets, so that its spec does not list them."""
+    """Whether nyl 0.1.0 or earlier recorded the unit, when an empty secret did not need `env.allowEmptySecrets`."""
     secret_variables: tuple[str, ...] | None = None
     """The variables from GitHub secrets that the execution received. None if there is no receipt."""
     sensitive_reads: tuple[str, ...] = ()
@@ -88,7 +101,7 @@ class TeardownOrder:
 
     progress: Mapping[str, Any] | None = None
     confirm_removed: bool = False
-    """An operator confirmed that the awaited resources were removed."""
+    """An operator confirmed that the resources for whose deletion the teardown waits no longer exist."""
     allow_incomplete: bool = False
     """An operator accepts that resources may remain."""
 
@@ -100,7 +113,7 @@ class ExecutionContext(Protocol):
     """The project directory in the unit's checkout, and the default working directory of tools."""
 
     checkouts: Mapping[str, Path]
-    """The base directory of each source field, by pointer."""
+    """For each source field's pointer, the directory that its path is relative to."""
 
     revision: str
     """The commit in `checkout`, or empty if unknown."""
@@ -126,7 +139,7 @@ class ExecutionContext(Protocol):
     """`sha256:` and 64 hex digits. Set only during an execution and its plan."""
 
     fingerprint: str | None
-    """The digest of inputs other than the spec at resolution time, or None if unknown."""
+    """The digest of the inputs other than the spec, from when nyl computed the execution key. None if unknown."""
 
     secrets: Mapping[str, str]
     """The secrets requested through `UsesSecrets`, by key. They are not passed to tools automatically."""
@@ -145,10 +158,10 @@ class ExecutionContext(Protocol):
     """The run's cancellation token. A driver that waits outside `run` must honor it."""
 
     variables: Mapping[str, str]
-    """The admitted environment: PATH, HOME, TMPDIR, LANG, the passed-through variables and the secrets."""
+    """The environment of the unit's tools: PATH, HOME, TMPDIR, LANG, the passed-through variables and the secrets."""
 
     withheld: frozenset[str]
-    """Names of the runner's environment variables that the unit neither receives nor unsets."""
+    """The names of the variables in nyl's own environment that tools do not receive, unless the spec unsets them."""
 
     def run(
         self,
@@ -167,9 +180,9 @@ class ExecutionContext(Protocol):
         """
 
     def located(self, path: str, source: str = "") -> Path:
-        """Resolve a declared path in the checkout of the field at pointer `source`, or of the source commit.
+        """Return the location of a spec's path in the checkout of the source field `source`.
 
-        A path with a leading slash is relative to the repository root.
+        The default is the checkout of the source commit. A path with a leading slash starts at the repository root.
         """
 
     def readable(self, output: bytes) -> str:
@@ -189,16 +202,17 @@ class ExecutionContext(Protocol):
     ) -> Failed | AwaitingApproval | None:
         """Submit the change that is about to be applied. Return None to proceed, or the outcome to return instead.
 
-        `plan` is called only if an approval, a review or a policy limits the unit. If the plan's text is expensive,
-        leave it empty and pass `text`, which is called only for a stopped unit. Mark the calling method with
-        `confirms`.
+        nyl calls `plan` only if it must check the change against an approval, a reviewed plan or a policy. If the
+        plan's text is expensive to produce, leave it empty and pass `text`, which nyl calls only if the unit may not
+        proceed. Decorate the calling method with `confirms`.
         """
 
     def claim(self, resources: Mapping[str, str]) -> Failed | None:
-        """Report the resources that the unit is about to use, each with its instance id or '' if it does not exist.
+        """Report the resources that the unit is about to use, so that no other unit manages them too.
 
-        For drivers that implement `nyl.units.claims.ClaimsResources`. Call it before the first effect, and return the
-        failure if there is one. Call it again after creating a resource to record its id.
+        `resources` maps each name to an instance ID, such as a Terraform state's lineage, or to '' if the resource does
+        not exist. Call it before the first effect, and return the failure if there is one. Call it again after creating
+        a resource, to record its ID. The driver must implement `nyl.units.claims.ClaimsResources`.
         """
 
     def warn(self, message: str, fix: str) -> None:
@@ -211,7 +225,7 @@ class ExecutionContext(Protocol):
 def confirms(method: _Method) -> _Method:
     """Declare that `execute` or `teardown` calls `context.confirm` before its first effect.
 
-    Otherwise nyl has to call `plan` separately. The mark is on the method, so that an override does not inherit it.
+    Otherwise nyl has to call `plan` separately. An override does not inherit the declaration.
     """
     vars(method)["confirms"] = True
     return method
@@ -277,7 +291,7 @@ class UsesSecrets(Driver, Protocol):
     """A driver that reads project secrets itself, in addition to those that a unit passes to its tools."""
 
     def secrets(self, spec: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return the keys of the required secrets. Admission rules apply as they do to `spec.env.secrets`."""
+        """Return the keys of the required secrets. The Environment's `spec.admission` must allow them."""
 
 
 class TearsDown(Driver, Protocol):
@@ -291,9 +305,9 @@ class TearsDown(Driver, Protocol):
     ) -> TeardownOutcome:
         """Remove the recorded unit's resources. The receipt's outputs and artifacts may be empty.
 
-        A converging teardown must succeed if the resources are already partly or fully deleted. Return
-        `Failed(..., started=False)` if the destructive step did not start, so that restoring the unit cancels the
-        teardown. An exception counts as `Uncertain`.
+        With the recovery policy `converge`, this must succeed if the resources are already partly or fully deleted.
+        Return `Failed(..., started=False)` if the destructive step did not start, so that the user can still cancel the
+        teardown by declaring the unit again. An exception counts as `Uncertain`.
         """
 
 
@@ -305,7 +319,7 @@ class Verifies(Driver, Protocol):
 
 
 class Rechecks(Driver, Protocol):
-    """A built-in driver whose outdated attestations a reconcile checks again without an execution."""
+    """A built-in driver that can renew a unit's outdated attestations during a reconcile, without executing it."""
 
     def recheck_attestations(
         self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts
@@ -317,7 +331,10 @@ class ValidatesSource(Driver, Protocol):
     """A built-in driver that can find errors in a unit's files without a plan."""
 
     def find_source_error(self, unit: ResolvedUnit, context: ExecutionContext) -> Failed | None:
-        """Return an error that no producer could fix. The spec's fields that have references are empty."""
+        """Return an error that does not depend on other units' outputs, such as a typo in a Terraform module.
+
+        The spec's fields that have references are empty.
+        """
 
 
 class Inspects(Driver, Protocol):
@@ -333,7 +350,7 @@ class Inspects(Driver, Protocol):
 class RunsNatively(Plans, Protocol):
     """A driver that lets operators repair a unit with its CLI (`nyl exec`).
 
-    It also needs the capabilities `plan` and `digest`, because the first execution after a repair requires approval.
+    It also needs the capabilities `plan` and `digest`, because the next execution then requires approval.
     To support `nyl force-unlock` too, add a method `unlock_arguments(lock_id)` that returns the arguments for `native`.
     """
 

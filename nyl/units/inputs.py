@@ -1,4 +1,16 @@
-"""The types with which a driver declares a unit's inputs."""
+"""The types with which a driver declares the files that a unit reads. nyl hashes them into the execution key.
+
+A *source* is a commit from which a unit reads: the source commit, or the one that a `SourceField` refers to. For the
+spec `source: {path: modules/db, revision: v2}`, a driver's `inputs` method could return:
+
+    Inputs(
+        sources=(SourceField("/source", "modules/db", revision="v2"),),
+        files=(InputFiles(("modules/db/**",), source="/source"),),
+    )
+
+If the files refer to further files, such as Terraform's local modules, nyl calls `InputFiles.discover` with a
+`DeclaredSource`, and adds the `DiscoveredInputs` that it returns.
+"""
 
 import posixpath
 import re
@@ -19,8 +31,9 @@ def literal_glob(path: str) -> str:
 class SourceField:
     """A spec field that refers to a path in the source commit or in another revision.
 
-    `pointer` locates the field in the spec. `repository` is a URL and `repository_ref` the name of a GitRepository; the
-    default is the project's repository. Without `revision`, the field reads the source commit.
+    `pointer` is the field's JSON Pointer. `repository` is a URL and `repository_ref` the name of a GitRepository; the
+    default is the project's repository. Without `revision`, the field reads the source commit. `commit` pins
+    `revision` to one of its commits.
     """
 
     pointer: str
@@ -62,7 +75,7 @@ class Exclusion:
     includes_dependencies: bool = False
     """Whether it also excludes the unit's direct dependencies."""
     is_certain: bool = True
-    """False if only the unit's tool can evaluate the setting's condition. The unit is then not held."""
+    """False if only the unit's tool can evaluate the setting's condition. nyl then does not hold the unit."""
 
 
 @dataclass(frozen=True)
@@ -70,11 +83,11 @@ class DiscoveredInputs:
     """Existing files, from the repository root, to add to a unit's execution key and checkout."""
 
     required: frozenset[str] = frozenset()
-    """Files that the unit reads. A Git LFS pointer among them is an error, as is a submodule without `submodules`."""
+    """Files that the unit reads. A Git LFS pointer is an error, as is a submodule without `InputFiles.submodules`."""
     possible: frozenset[str] = frozenset()
     """Files that the unit may read. A submodule or Git LFS pointer among them is skipped with a warning."""
     full_checkout: bool = False
-    """Check out whole commits although the inputs are `private`."""
+    """Check out whole commits, even if `Inputs.private` is set."""
     warnings: tuple[Diagnostic, ...] = ()
     unused: frozenset[str] = frozenset()
     """Declared files that cannot affect the unit. They are checked out, but left out of the execution key."""
@@ -86,21 +99,22 @@ class DiscoveredInputs:
 
 @dataclass(frozen=True)
 class InputFiles:
-    """Files included in the execution key: globs in one source ('' is the source commit's project directory).
-
-    Globs can contain `{a,b}`. A leading `!` removes files that earlier globs selected.
-
-    With `ignore`, the globs are literal directory names, filtered by the first ignore file that exists (see
-    `nyl.units.ignoring`). A private checkout always contains that file, but the key includes it only if it is selected.
-    """
+    """The files in one source that are part of the execution key."""
 
     globs: tuple[str, ...]
+    """Globs can contain `{a,b}`. A leading `!` removes files that earlier globs selected."""
     source: str = ""
+    """The pointer of a `SourceField`, or '' for the project directory in the source commit."""
     ignore: tuple[str, ...] = ()
+    """Paths of ignore files such as `.dockerignore`. If set, `globs` are literal directory names.
+
+    The first ignore file that exists filters those directories. It is always checked out, but is part of the execution
+    key only if it is among the selected files.
+    """
     follow_symlinks: bool = False
     """Allow symlinks in the part of a glob that precedes its first wildcard. Both links and targets are inputs."""
     discover: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs] | None = field(default=None, compare=False)
-    """Finds more inputs in `source`. Receives that source and the project's, and must not run any tool.
+    """Finds more inputs in `source`. Its arguments are that source and the source commit. It must not run any tool.
 
     It also runs in `nyl validate`, where references are unresolved.
     """
@@ -110,19 +124,18 @@ class InputFiles:
 
 @dataclass(frozen=True)
 class Inputs:
-    """A unit's inputs. A unit gets a clone of each source, or if it is `private`, only these files from it.
-
-    A private unit without sources, files or a fingerprint gets an empty directory. With `execution_only`, verification,
-    inspection and teardown receive no source fields, so they work even if those sources are no longer available.
-    """
+    """The sources and files that a unit reads."""
 
     sources: tuple[SourceField, ...] = ()
     files: tuple[InputFiles, ...] = ()
     fingerprint: tuple[str, ...] | None = None
     """A command whose output is added to the execution key."""
     private: bool = False
+    """Check out only `files` instead of whole commits. A unit without any inputs then gets an empty directory."""
     requires_commit: bool = False
+    """Reject a run from a snapshot of the working tree."""
     execution_only: bool = False
+    """Omit `sources` and `files` in verification, inspection and teardown, which then work if a source is deleted."""
 
     @property
     def needs_checkout(self) -> bool:
@@ -136,6 +149,8 @@ class Inputs:
             return replace(self, sources=(), files=())
         files = []
         for selection in self.files:
+            # If the whole source commit is checked out, `discover` cannot add a file, and could only block a teardown
+            # by failing.
             needs_discovery = self.private or selection.source
             files.append(selection if needs_discovery else replace(selection, discover=None))
         return replace(self, files=tuple(files))

@@ -1,4 +1,15 @@
-"""A read-only view of a repository's files, for drivers that analyze source before anything is checked out."""
+"""A read-only view of a repository's files, for drivers that analyze source before anything is checked out.
+
+To find a Terraform unit's modules, for example, a driver lists a directory with `files` and passes the `.tf` files to
+`parse`. Three methods cache results:
+
+    parse       on disk, by each file's blob ID
+    memoize     on disk, by commit
+    remember    in memory, for the lifetime of the tree
+
+A file is *filtered* if a clone has other content than Git stores, as with git-crypt or `eol=crlf`. Such content may be
+a decrypted secret, so results that depend on it are never cached on disk.
+"""
 
 import json
 import os
@@ -15,7 +26,7 @@ from nyl.git.trees import TreeListing
 _T = TypeVar("_T")
 _MAX_SYMLINKS = 40
 _filtered_reads = ContextVar("filtered_reads", default=0)
-"""Counts the reads of filtered files in this thread."""
+"""Counts the reads of filtered files in this thread, so that `memoize` can detect them."""
 
 
 @dataclass(frozen=True)
@@ -31,9 +42,11 @@ class ResolvedPath:
 class SourceTree:
     """The files of a commit or working tree. All paths are relative to the repository root, which is ''.
 
-    Files in `filtered` have the content that a clone would have. Results that depend on it are never cached on disk.
-    A file that checkouts lack because of its filter appears empty, and a unit that reads it fails before it starts.
-    `private_blobs` lists the IDs of uncommitted files that may be decrypted. They are not cached on disk either.
+    `filtered` reads filtered files as a clone has them. If a filter is unavailable and the stored content is unusable,
+    the file appears empty here. Checkouts lack that file, so a unit that reads it fails before it starts.
+
+    `private_blobs` has the IDs of uncommitted files that may contain decrypted secrets. Like filtered files, they are
+    kept out of the disk cache.
     """
 
     def __init__(
@@ -60,7 +73,7 @@ class SourceTree:
     def with_entries(
         self, entries: TreeListing, read_blobs: Callable[[Iterable[str]], Mapping[str, bytes]]
     ) -> "SourceTree":
-        """Return a tree with further files, which is no longer that of a commit."""
+        """Return a tree with other entries and the same cache. Its `commit` is empty."""
         return SourceTree(entries, read_blobs, self._cache, "", self.filtered, self._private_blobs)
 
     def files(self, directory: str = "", *, recursive: bool = True) -> list[str]:
@@ -82,7 +95,10 @@ class SourceTree:
         return [root for root in self.entries.submodules if path.startswith(f"{root}/")]
 
     def content_id(self, path: str) -> str | None:
-        """Return the blob ID of a file, following symlinks, or '' if its content must not be cached on disk."""
+        """Return a file's blob ID for use as a cache key, following symlinks, or None if the path is not a file.
+
+        The result is '' for a filtered or private file, whose content must not be cached on disk.
+        """
         oid = self._blob_id(path)
         if oid is None:
             return None
@@ -164,6 +180,8 @@ class SourceTree:
         name = digest([self.commit, key])
         data = table.get(name)
         if data is None:
+            # Store the result only if `compute` reads no filtered file. The counter covers all trees, because the
+            # analysis of a remote module also reads the project's variable files.
             reads_before = _filtered_reads.get()
             data = json.dumps(compute()).encode()
             if _filtered_reads.get() == reads_before:
