@@ -11,6 +11,8 @@ from nyl.units.inputs import Inputs
 from nyl.units.protocol import CAPABILITY_METHODS, missing_methods, protocol_problems
 
 _REFERENCE = {"fromUnit": {"unit": "producer", "output": "value"}}
+_PROJECT_DIRECTORY = ""
+"""The source of input files that a driver can read without declaring it."""
 
 
 def declaration_problems(driver: Driver, specs: Iterable[Mapping[str, Any]]) -> list[str]:
@@ -22,28 +24,25 @@ def declaration_problems(driver: Driver, specs: Iterable[Mapping[str, Any]]) -> 
     if driver.schema() != schema:
         problems.append("returns a different schema on each call")
     validator = Validator(schema)
-    offered: set[Capability] = set()
+    seen_capabilities: set[Capability] = set()
     rejections: list[str] = []
     for spec in specs:
-        errors = [
+        schema_errors = [
             f"rejects `{field_path(error.pointer, root='spec')}` in a valid spec: {error.reason}"
             for error in validator.problems(spec)
         ]
-        rejections += errors
-        problems += _check_spec(driver, spec, offered) if not errors else []
+        if schema_errors:
+            rejections += schema_errors
+            continue
+        try:
+            spec_problems, capabilities = _spec_problems(driver, spec)
+            seen_capabilities |= capabilities
+            problems += spec_problems + _variant_problems(driver, spec)
+        except Exception as error:
+            problems.append(f"raises {type(error).__name__} for a valid spec: {error}")
     if not rejections:
-        problems += _unused_methods(driver, offered)
+        problems += _unused_methods(driver, seen_capabilities)
     return list(dict.fromkeys(problems + rejections))
-
-
-def _check_spec(driver: Driver, spec: Mapping[str, Any], offered: set[Capability]) -> list[str]:
-    """Check one spec and add its capabilities to `offered`."""
-    try:
-        problems, capabilities = _spec_problems(driver, spec)
-        offered |= capabilities
-        return problems + _variant_problems(driver, spec)
-    except Exception as error:
-        return [f"raises {type(error).__name__} for a valid spec: {error}"]
 
 
 def _spec_problems(driver: Driver, spec: Mapping[str, Any]) -> tuple[list[str], frozenset[Capability]]:
@@ -86,12 +85,12 @@ def _secret_problems(driver: Driver, spec: Mapping[str, Any]) -> list[str]:
     return [] if secrets(spec) == keys else ["returns different secret keys on each call"]
 
 
-def _unused_methods(driver: Driver, offered: set[Capability]) -> list[str]:
+def _unused_methods(driver: Driver, seen_capabilities: set[Capability]) -> list[str]:
     """Report methods that nyl never calls because no spec has their capability."""
     return [
-        f"has method {names[0]}, but no spec has capability {capability}"
-        for capability, names in CAPABILITY_METHODS.items()
-        if capability not in offered and callable(getattr(driver, names[0], None))
+        f"has method {main_method}, but no spec has capability {capability}"
+        for capability, (main_method, *_) in CAPABILITY_METHODS.items()
+        if capability not in seen_capabilities and callable(getattr(driver, main_method, None))
     ]
 
 
@@ -110,7 +109,7 @@ def _input_problems(spec: Mapping[str, Any], inputs: Inputs, again: Inputs) -> l
         f"declares source {pointer}, which is not in the spec" for pointer in pointers if not _has(spec, pointer)
     ]
     for files in inputs.files:
-        if files.source not in pointers | {""}:
+        if files.source not in pointers | {_PROJECT_DIRECTORY}:
             problems.append(f"reads files from undeclared source {files.source}")
     return problems
 
@@ -122,10 +121,13 @@ def _variant_problems(driver: Driver, spec: Mapping[str, Any]) -> list[str]:
     if _declarations(driver, _reverse_keys(spec)) != _declarations(driver, spec):
         problems.append("depends on the order of keys in the spec")
     for name in driver.neutral_fields:
-        reduced = {key: value for key, value in spec.items() if key != name}
-        if name in spec and name not in driver.schema().get("required", ()) and driver.inputs(reduced) != inputs:
+        can_omit = name in spec and name not in driver.schema().get("required", ())
+        without_field = {key: value for key, value in spec.items() if key != name}
+        if can_omit and driver.inputs(without_field) != inputs:
             problems.append(f"has inputs that depend on neutral field {name}, which must not affect the execution key")
-    for pointer in filter(lambda field: _has(spec, field), driver.reference_fields):
+    for pointer in driver.reference_fields:
+        if not _has(spec, pointer):
+            continue
         unresolved = replace(spec, pointer, _with_references(get(spec, pointer)))
         try:
             unresolved_inputs = driver.inputs(unresolved)
@@ -149,8 +151,8 @@ def _with_references(value: Any) -> Any:
 
 def _declarations(driver: Driver, spec: Mapping[str, Any]) -> tuple[object, ...]:
     inputs = driver.inputs(spec)
-    read = frozenset(inputs.sources), frozenset(inputs.files), inputs.fingerprint, inputs.private
-    return frozenset(driver.capabilities(spec)), driver.recovery(spec), read
+    unordered_inputs = frozenset(inputs.sources), frozenset(inputs.files), inputs.fingerprint, inputs.private
+    return frozenset(driver.capabilities(spec)), driver.recovery(spec), unordered_inputs
 
 
 def _reverse_keys(value: Any) -> Any:

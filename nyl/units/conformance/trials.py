@@ -33,7 +33,7 @@ from nyl.units.driver import (
 )
 from nyl.units.outcomes import NotApplied, Planned, Removed, Succeeded, Verified
 
-_ENDLESS = ("/bin/sh", "-c", "echo at work >&2; exec sleep 3600")
+_HANGING_COMMAND = ("/bin/sh", "-c", "echo at work >&2; exec sleep 3600")
 _SPAWN_EVENTS = frozenset({"subprocess.Popen", "os.system", "os.posix_spawn", "os.exec"})
 _SUPERVISING_MODULES = ("nyl.core.", "nyl.git.")
 _HOOK_INSTALLED = "_nyl_conformance_listens"
@@ -52,9 +52,9 @@ class ToolFault(StrEnum):
     MISSING = "cannot be started"
 
 
-_SUBSTITUTES: Mapping[ToolFault, tuple[str, ...]] = {
-    ToolFault.OVERRUN: _ENDLESS,
-    ToolFault.CANCELLED: _ENDLESS,
+_FAULTY_COMMANDS: Mapping[ToolFault, tuple[str, ...]] = {
+    ToolFault.OVERRUN: _HANGING_COMMAND,
+    ToolFault.CANCELLED: _HANGING_COMMAND,
     ToolFault.KILLED: ("/bin/sh", "-c", "kill -KILL $$"),
     ToolFault.MISSING: ("/nowhere/no-such-program",),
 }
@@ -103,10 +103,10 @@ class TrialContext(UnitContext):
         if self.mishap is ToolFault.OVERRUN:
             self.deadline = time.monotonic()
         if self.mishap is ToolFault.CANCELLED:
-            self.sink = self._cancel
-        return _SUBSTITUTES[self.mishap]
+            self.sink = self._cancel_on_output
+        return _FAULTY_COMMANDS[self.mishap]
 
-    def _cancel(self, _line: str) -> None:
+    def _cancel_on_output(self, _line: str) -> None:
         if not self.cancellation.cancelled:
             self.cancellation.cancel()
 
@@ -253,6 +253,9 @@ class ActivityMonitor:
         return problems
 
 
+_monitors: list[ActivityMonitor] = []
+
+
 @contextlib.contextmanager
 def monitor_activity() -> Iterator[ActivityMonitor]:
     """Monitor all threads of this process."""
@@ -275,11 +278,11 @@ def _install_audit_hook() -> None:
 
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if _monitors and event in _SPAWN_EVENTS and not _is_supervised():
-        program = arguments[0] or arguments[1] if event == "subprocess.Popen" else arguments[0]
+        program = arguments[0]
+        if event == "subprocess.Popen":
+            executable, argv = arguments[:2]
+            program = executable or argv
         _monitors[-1].started.append(str(program))
-
-
-_monitors: list[ActivityMonitor] = []
 
 
 def _is_supervised() -> bool:

@@ -40,7 +40,7 @@ _COMMIT_ARGUMENT = "NYL_BUILD_COMMIT"
 _DOCKER_ONLY = re.compile(rb"^[ \t]*(HEALTHCHECK|ONBUILD|SHELL)\s", re.IGNORECASE | re.MULTILINE)
 """Instructions that the default OCI image format cannot store."""
 _BUILDX = ("docker", "buildx")
-_DIGEST = "containerimage.digest"
+_BUILDX_DIGEST_FIELD = "containerimage.digest"
 _BUILDX_FIXES = {
     r"not supported for (the )?docker driver": "create a builder with `docker buildx create --use --driver "
     "docker-container`, or in GitHub Actions with docker/setup-buildx-action",
@@ -86,7 +86,8 @@ class ImageBuildJob(Struct, frozen=True):
     @property
     def wants_epoch(self) -> bool:
         """Whether the unit or its Dockerfile requests a date. A new date invalidates BuildKit's cache at `WORKDIR`."""
-        is_set = (self.spec.build_args or {}).get(EPOCH_VARIABLE) or self.context.variables.get(EPOCH_VARIABLE)
+        build_args = self.spec.build_args or {}
+        is_set = build_args.get(EPOCH_VARIABLE) or self.context.variables.get(EPOCH_VARIABLE)
         return bool(is_set) or EPOCH_VARIABLE in _declared_arguments(self.staged.dockerfile)
 
     @property
@@ -148,168 +149,19 @@ def stage(spec: ImageSpec, context: ExecutionContext) -> Staged:
         copies.append(directory / str(number))
         _copy_tree(original, copies[-1], rules.ignores, _committed_directories(source, context, rules))
     dockerfile = _stage_dockerfile(_locate(spec.context, spec.dockerfile_path, context), spec, directory)
-    return Staged(copies[0], dict(zip(spec.contexts, copies[1:], strict=True)), dockerfile)
+    main_context, *named_contexts = copies
+    return Staged(main_context, dict(zip(spec.contexts, named_contexts, strict=True)), dockerfile)
 
 
 def missing_ignore_file(spec: ImageSpec, context: ExecutionContext) -> str | None:
     """Return the path of the ignore file that a Dockerfile in a subdirectory of its context lacks, if any."""
     dockerfile = _locate(spec.context, spec.dockerfile_path, context)
-    if _locate(spec.context, spec.context.path, context) not in dockerfile.parent.parents:
+    build_context = _locate(spec.context, spec.context.path, context)
+    if build_context not in dockerfile.parent.parents:
         return None
     if any(Path(f"{dockerfile}{suffix}").is_file() for suffix in IGNORE_FILES):
         return None
     return f"{posixpath.normpath(spec.dockerfile_path)}.dockerignore"
-
-
-def read_digest(path: Path) -> str | None:
-    """Read the digest that a tool wrote to a file, if any."""
-    try:
-        return path.read_text(encoding="ascii").strip() or None
-    except (OSError, ValueError):
-        return None
-
-
-class Buildah:
-    """Builds each platform separately, combines them in an index if there are several, and pushes the result."""
-
-    def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
-        """Build an image and push it under the job's tag, unless the registry already has it."""
-        version = job.context.run([_BUILDAH, "--version"], capture_stdout=True)
-        if version.missing:
-            return Failed(
-                FailureCategory.START,
-                True,
-                f"buildah {NOT_ON_PATH}; install it, or set `spec.builder.tool: buildx`",
-                started=False,
-            )
-        failure = _builder_failure("buildah --version", version, job.unit, started=False)
-        if failure is not None:
-            return failure
-        try:
-            with _temporary_names(job) as names:
-                built = [self._build(job, *entry) for entry in names.items()]
-                digest = self._existing_digest(job, built) or self._push_images(job, built)
-        except _BuildError as error:
-            return error.outcome
-        return PushedImage(digest, {_BUILDAH: _parse_buildah_version(version.stdout)})
-
-    def _build(self, job: ImageBuildJob, name: str, platform: str | None) -> str:
-        file = job.context.temporary / "image-id"
-        file.unlink(missing_ok=True)
-        _run(job, "build", *buildah_options(job, platform, file), "--tag", name, str(job.staged.context))
-        image = read_digest(file)
-        if image is None or not is_digest(image):
-            raise _BuildError(Failed(FailureCategory.OUTPUTS, True, "buildah build wrote no image id", started=False))
-        return image
-
-    def _existing_digest(self, job: ImageBuildJob, built: list[str]) -> str | None:
-        """Return the known digest if it refers to the images that were built."""
-        existing = job.registry.manifest(job.known) if job.known else None
-        if existing is None or (existing.platforms is None) != (len(built) == 1):
-            return None
-        return (
-            existing.digest
-            if sorted(image.config for image in job.registry.images(existing)) == sorted(built)
-            else None
-        )
-
-    def _push_images(self, job: ImageBuildJob, built: list[str]) -> str:
-        file = job.context.temporary / "digest"
-        options = ["--digestfile", str(file), *_registry_options(job)]
-        if len(built) == 1:
-            _run(job, "push", *options, built[0], f"docker://{job.reference}")
-        else:
-            with _temporary_index(job, built) as name:
-                _run(job, "manifest", "push", "--all", *options, name, f"docker://{job.reference}")
-        digest = read_digest(file)
-        if digest is None or not is_digest(digest):
-            raise _BuildError(Failed(FailureCategory.OUTPUTS, True, "buildah push wrote no digest"))
-        return digest
-
-
-def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Path) -> list[str]:
-    """Return the options of `buildah build` for one platform."""
-    spec = job.spec
-    staged = job.staged
-    cached = bool(spec.cache_from or spec.cache_to)
-    return [
-        *(("--layers",) if cached else ()),
-        *(("--no-cache",) if job.is_forced or not cached else ()),
-        *("--force-rm", "--identity-label=false", "--timestamp", str(job.epoch)),
-        *("--ignorefile", f"{staged.dockerfile}.dockerignore", "--file", str(staged.dockerfile)),
-        *("--iidfile", str(image_id_file)),
-        *(("--format", "docker") if _DOCKER_ONLY.search(staged.dockerfile.read_bytes()) else ()),
-        *job.mount_options,
-        *(("--platform", platform) if platform else ()),
-        *(("--target", spec.target) if spec.target else ()),
-        *job.argument_options,
-        *(word for name, path in staged.contexts.items() for word in ("--build-context", f"{name}={path}")),
-        *(word for cache in spec.cache_from for word in ("--cache-from", cache)),
-        *(word for cache in spec.cache_to for word in ("--cache-to", cache)),
-        *(("--authfile", str(job.login_file)) if job.login_file else ()),
-    ]
-
-
-class Buildx:
-    """Builds and pushes all platforms with one command."""
-
-    def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
-        """Build an image and push it under the job's tag."""
-        version = job.context.run([*_BUILDX, "version"], capture_stdout=True)
-        failure = _builder_failure("docker buildx version", version, job.unit, started=False)
-        if isinstance(failure, Uncertain):
-            return failure
-        if version.exit_code != 0:
-            problem = NOT_ON_PATH if version.missing else "has no buildx plugin"
-            return Failed(
-                FailureCategory.START,
-                True,
-                f"docker {problem}; install Docker with the buildx plugin, or set `spec.builder.tool: buildah`",
-                started=False,
-            )
-        versions = {"buildx": _parse_buildx_version(version.stdout)}
-        _warn_if_cache_is_ignored(job)
-        failure = _build(job)
-        if failure is not None:
-            return failure
-        digest = _read_digest(_metadata_file(job))
-        if digest is None:
-            return Failed(FailureCategory.OUTPUTS, True, "docker buildx build wrote no digest")
-        return PushedImage(digest, versions)
-
-
-def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
-    """Return the options of `docker buildx build`."""
-    spec = job.spec
-    staged = job.staged
-    output = f"type=image,name={job.reference},push={str(push).lower()},unpack=false"
-    if job.wants_epoch:
-        # BuildKit cannot unpack an image with rewritten timestamps. Before Docker 29.1.3, the containerd image store
-        # unpacks every image that it stores, despite `unpack=false`.
-        output += ",store=false,rewrite-timestamp=true"
-    return [
-        *("--progress", "plain", "--provenance=false", "--sbom=false"),
-        *("--file", str(staged.dockerfile), "--metadata-file", str(_metadata_file(job))),
-        *(("--platform", ",".join(spec.platforms)) if spec.platforms else ()),
-        *(("--target", spec.target) if spec.target else ()),
-        *(("--build-arg", f"{EPOCH_VARIABLE}={job.epoch}") if job.wants_epoch else ()),
-        *job.argument_options,
-        *(word for name, path in staged.contexts.items() for word in ("--build-context", f"{name}={path}")),
-        *(word for cache in spec.cache_from for word in ("--cache-from", cache)),
-        *(word for cache in (spec.cache_to if push else ()) for word in ("--cache-to", cache)),
-        *(("--no-cache",) if job.is_forced else ()),
-        *job.mount_options,
-        *("--output", output),
-    ]
-
-
-def _declared_arguments(dockerfile: Path) -> set[str]:
-    """Return the names in a Dockerfile's `ARG` instructions."""
-    text = dockerfile.read_text(encoding="utf-8-sig", errors="replace")
-    without_comments = re.sub(r"(?m)^[ \t]*(#.*)?\n", "", text)
-    instructions = re.sub(r"\\[ \t]*\n", "", without_comments)
-    declarations = re.findall(r"(?im)^[ \t]*ARG[ \t](.*)", instructions)
-    return {word.partition("=")[0] for declaration in declarations for word in declaration.split()}
 
 
 def _locate(source: SourceField, path: str, context: ExecutionContext) -> Path:
@@ -329,10 +181,11 @@ def _committed_directories(source: SourceField, context: ExecutionContext, rules
     if not isinstance(context, UnitContext) or source.pointer not in context.listings:
         return set()
     parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts
-    return _parents(context.listings[source.pointer].walk("/".join(parts), rules.prunes))
+    committed_files = context.listings[source.pointer].walk("/".join(parts), rules.prunes)
+    return _parent_directories(committed_files)
 
 
-def _parents(paths: Iterable[str]) -> set[str]:
+def _parent_directories(paths: Iterable[str]) -> set[str]:
     """Return all directories that lead to these relative paths."""
     return {parent for path in paths for parent in ancestor_directories(path)}
 
@@ -340,8 +193,9 @@ def _parents(paths: Iterable[str]) -> set[str]:
 def _copy_tree(source: Path, target: Path, ignores: Callable[[str], bool], committed_directories: set[str]) -> None:
     checked_out = list(_list_files(source))
     files = [path for path in checked_out if not ignores(path)]
-    directories = {path for path in committed_directories | _parents(checked_out) if not ignores(path)}
-    for path in ("", *sorted(directories | _parents([*files, *directories]))):
+    directories = {path for path in committed_directories | _parent_directories(checked_out) if not ignores(path)}
+    directories |= _parent_directories([*files, *directories])
+    for path in ("", *sorted(directories)):
         # On a case-insensitive file system, two committed names can be one directory.
         (target / path).mkdir(exist_ok=True)
         (target / path).chmod(0o755)
@@ -396,21 +250,115 @@ def _stage_dockerfile(file: Path, spec: ImageSpec, directory: Path) -> Path:
     return staged
 
 
-def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
-    """Return the outcome of an unsuccessful builder command, or None. Building and pushing is always retryable.
+class Buildah:
+    """Builds each platform separately, combines them in an index if there are several, and pushes the result."""
 
-    `started` is whether the image may have been pushed once the command has run.
-    """
-    reason = interruption_reason(what, result, unit.timeout)
-    if reason is not None:
-        if result.start_error is not None:
-            return Failed(FailureCategory.START, True, reason, started=False)
-        return Uncertain(reason + timeout_advice(result))
-    if result.exit_code != 0:
-        detail = f": {result.last_line}" if result.last_line else ""
-        message = f"{what} exited with code {result.exit_code}{detail}"
-        return Failed(FailureCategory.EXECUTION, True, message, started=started)
-    return None
+    def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
+        """Build an image and push it under the job's tag, unless the registry already has it."""
+        version = job.context.run([_BUILDAH, "--version"], capture_stdout=True)
+        if version.missing:
+            return Failed(
+                FailureCategory.START,
+                retryable=True,
+                message=f"buildah {NOT_ON_PATH}; install it, or set `spec.builder.tool: buildx`",
+                started=False,
+            )
+        failure = _builder_failure("buildah --version", version, job.unit, started=False)
+        if failure is not None:
+            return failure
+        try:
+            with _temporary_names(job) as names:
+                image_ids = [self._build_platform(job, name, platform) for name, platform in names.items()]
+                digest = self._existing_digest(job, image_ids) or self._push_images(job, image_ids)
+        except _BuildError as error:
+            return error.outcome
+        return PushedImage(digest, {_BUILDAH: _parse_buildah_version(version.stdout)})
+
+    def _build_platform(self, job: ImageBuildJob, name: str, platform: str | None) -> str:
+        """Build a local image named `name`, and return its ID. None selects the builder's platform."""
+        file = job.context.temporary / "image-id"
+        file.unlink(missing_ok=True)
+        _run_buildah(job, "build", *buildah_options(job, platform, file), "--tag", name, str(job.staged.context))
+        image = read_digest(file)
+        if image is None or not is_digest(image):
+            raise _BuildError(
+                Failed(
+                    FailureCategory.OUTPUTS, retryable=True, message="buildah build wrote no image id", started=False
+                )
+            )
+        return image
+
+    def _existing_digest(self, job: ImageBuildJob, image_ids: list[str]) -> str | None:
+        """Return the known digest if it refers to the images that were built."""
+        existing = job.registry.manifest(job.known) if job.known else None
+        if existing is None:
+            return None
+        has_index = existing.platforms is not None
+        needs_index = len(image_ids) != 1
+        if has_index != needs_index:
+            return None
+        existing_ids = sorted(image.config for image in job.registry.images(existing))
+        return existing.digest if existing_ids == sorted(image_ids) else None
+
+    def _push_images(self, job: ImageBuildJob, image_ids: list[str]) -> str:
+        file = job.context.temporary / "digest"
+        options = ["--digestfile", str(file), *_buildah_push_options(job)]
+        if len(image_ids) == 1:
+            _run_buildah(job, "push", *options, image_ids[0], f"docker://{job.reference}")
+        else:
+            with _temporary_index(job, image_ids) as name:
+                _run_buildah(job, "manifest", "push", "--all", *options, name, f"docker://{job.reference}")
+        digest = read_digest(file)
+        if digest is None or not is_digest(digest):
+            raise _BuildError(Failed(FailureCategory.OUTPUTS, retryable=True, message="buildah push wrote no digest"))
+        return digest
+
+
+def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Path) -> list[str]:
+    """Return the options of `buildah build` for one platform."""
+    spec = job.spec
+    staged = job.staged
+    cached = bool(spec.cache_from or spec.cache_to)
+    return [
+        *(("--layers",) if cached else ()),
+        *(("--no-cache",) if job.is_forced or not cached else ()),
+        *("--force-rm", "--identity-label=false", "--timestamp", str(job.epoch)),
+        *("--ignorefile", f"{staged.dockerfile}.dockerignore", "--file", str(staged.dockerfile)),
+        *("--iidfile", str(image_id_file)),
+        *(("--format", "docker") if _DOCKER_ONLY.search(staged.dockerfile.read_bytes()) else ()),
+        *job.mount_options,
+        *(("--platform", platform) if platform else ()),
+        *(("--target", spec.target) if spec.target else ()),
+        *job.argument_options,
+        *(word for name, path in staged.contexts.items() for word in ("--build-context", f"{name}={path}")),
+        *(word for cache in spec.cache_from for word in ("--cache-from", cache)),
+        *(word for cache in spec.cache_to for word in ("--cache-to", cache)),
+        *(("--authfile", str(job.login_file)) if job.login_file else ()),
+    ]
+
+
+def read_digest(path: Path) -> str | None:
+    """Read the digest that a tool wrote to a file, if any."""
+    try:
+        return path.read_text(encoding="ascii").strip() or None
+    except (OSError, ValueError):
+        return None
+
+
+def _run_buildah(job: ImageBuildJob, *words: str) -> None:
+    subcommand = words[:2] if words[0] == "manifest" else words[:1]
+    # Recent versions of buildah read this variable, and reject it in combination with --timestamp.
+    result = job.context.run([_BUILDAH, *words], variables={EPOCH_VARIABLE: ""}, cwd=job.context.temporary)
+    failure = _builder_failure(" ".join([_BUILDAH, *subcommand]), result, job.unit, started="push" in subcommand)
+    if failure is not None:
+        raise _BuildError(failure)
+
+
+def _buildah_push_options(job: ImageBuildJob) -> list[str]:
+    return [
+        *(("--tls-verify=false",) if job.registry.repository.is_loopback else ()),
+        *(("--authfile", str(job.login_file)) if job.login_file else ()),
+    ]
 
 
 @contextmanager
@@ -426,7 +374,8 @@ def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
         job.context.run([_BUILDAH, "rmi", *names], capture_stdout=True)
         raise
     removed = job.context.run([_BUILDAH, "rmi", *names], capture_stdout=True)
-    if removed.signal is not None and not (removed.cancelled or removed.timed_out):
+    was_killed_externally = removed.signal is not None and not (removed.cancelled or removed.timed_out)
+    if was_killed_externally:
         failure = _builder_failure("buildah rmi", removed, job.unit, started=True)
         if failure is not None:
             raise _BuildError(failure)
@@ -437,38 +386,76 @@ def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
         )
 
 
+@contextmanager
+def _temporary_index(job: ImageBuildJob, images: list[str]) -> Iterator[str]:
+    name = f"localhost/nyl/index:{secrets.token_hex(8)}"
+    _run_buildah(job, "manifest", "create", name)
+    try:
+        for image in images:
+            _run_buildah(job, "manifest", "add", name, image)
+        yield name
+    finally:
+        job.context.run([_BUILDAH, "manifest", "rm", name], capture_stdout=True)
+
+
 def _parse_buildah_version(output: bytes) -> str:
     """Parse `buildah version 1.28.2 (image-spec …)`."""
     words = output.decode(errors="replace").split()
     return words[2] if len(words) > 2 else "unknown"
 
 
-def _run(job: ImageBuildJob, *words: str) -> None:
-    subcommand = words[:2] if words[0] == "manifest" else words[:1]
-    # Recent versions of buildah read this variable, and reject it in combination with --timestamp.
-    result = job.context.run([_BUILDAH, *words], variables={EPOCH_VARIABLE: ""}, cwd=job.context.temporary)
-    failure = _builder_failure(" ".join([_BUILDAH, *subcommand]), result, job.unit, started="push" in subcommand)
-    if failure is not None:
-        raise _BuildError(failure)
+class Buildx:
+    """Builds and pushes all platforms with one command."""
+
+    def push(self, job: ImageBuildJob) -> PushedImage | Failed | Uncertain:
+        """Build an image and push it under the job's tag."""
+        version = job.context.run([*_BUILDX, "version"], capture_stdout=True)
+        failure = _builder_failure("docker buildx version", version, job.unit, started=False)
+        if isinstance(failure, Uncertain):
+            return failure
+        if version.exit_code != 0:
+            problem = NOT_ON_PATH if version.missing else "has no buildx plugin"
+            return Failed(
+                FailureCategory.START,
+                retryable=True,
+                message=f"docker {problem}; install Docker with the buildx plugin, or set `spec.builder.tool: buildah`",
+                started=False,
+            )
+        versions = {"buildx": _parse_buildx_version(version.stdout)}
+        _warn_if_cache_is_ignored(job)
+        failure = _build_with_buildx(job)
+        if failure is not None:
+            return failure
+        digest = _read_buildx_digest(_metadata_file(job))
+        if digest is None:
+            return Failed(FailureCategory.OUTPUTS, retryable=True, message="docker buildx build wrote no digest")
+        return PushedImage(digest, versions)
 
 
-def _registry_options(job: ImageBuildJob) -> list[str]:
+def buildx_options(job: ImageBuildJob, *, push: bool) -> list[str]:
+    """Return the options of `docker buildx build`."""
+    spec = job.spec
+    staged = job.staged
+    output = f"type=image,name={job.reference},push={str(push).lower()},unpack=false"
+    if job.wants_epoch:
+        # BuildKit cannot unpack an image with rewritten timestamps. Before Docker 29.1.3, the containerd image store
+        # unpacks every image that it stores, despite `unpack=false`.
+        output += ",store=false,rewrite-timestamp=true"
+    cache_to = spec.cache_to if push else ()
     return [
-        *(("--tls-verify=false",) if job.registry.repository.is_loopback else ()),
-        *(("--authfile", str(job.login_file)) if job.login_file else ()),
+        *("--progress", "plain", "--provenance=false", "--sbom=false"),
+        *("--file", str(staged.dockerfile), "--metadata-file", str(_metadata_file(job))),
+        *(("--platform", ",".join(spec.platforms)) if spec.platforms else ()),
+        *(("--target", spec.target) if spec.target else ()),
+        *(("--build-arg", f"{EPOCH_VARIABLE}={job.epoch}") if job.wants_epoch else ()),
+        *job.argument_options,
+        *(word for name, path in staged.contexts.items() for word in ("--build-context", f"{name}={path}")),
+        *(word for cache in spec.cache_from for word in ("--cache-from", cache)),
+        *(word for cache in cache_to for word in ("--cache-to", cache)),
+        *(("--no-cache",) if job.is_forced else ()),
+        *job.mount_options,
+        *("--output", output),
     ]
-
-
-@contextmanager
-def _temporary_index(job: ImageBuildJob, images: list[str]) -> Iterator[str]:
-    name = f"localhost/nyl/index:{secrets.token_hex(8)}"
-    _run(job, "manifest", "create", name)
-    try:
-        for image in images:
-            _run(job, "manifest", "add", name, image)
-        yield name
-    finally:
-        job.context.run([_BUILDAH, "manifest", "rm", name], capture_stdout=True)
 
 
 def _parse_buildx_version(output: bytes) -> str:
@@ -483,9 +470,8 @@ def _warn_if_cache_is_ignored(job: ImageBuildJob) -> None:
     for cache in (*job.spec.cache_from, *job.spec.cache_to):
         options = {name.lower(): value for name, _, value in (part.partition("=") for part in cache.split(","))}
         has_token = options.get("token") or variables.get("ACTIONS_RUNTIME_TOKEN")
-        has_url = any(map(options.get, ("url", "url_v2"))) or any(
-            map(variables.get, ("ACTIONS_RESULTS_URL", "ACTIONS_CACHE_URL"))
-        )
+        url_option = options.get("url") or options.get("url_v2")
+        has_url = url_option or variables.get("ACTIONS_RESULTS_URL") or variables.get("ACTIONS_CACHE_URL")
         if options.get("type") == "gha" and not (has_token and has_url):
             job.context.warn(
                 f"buildx ignores the `type=gha` cache of {job.unit.name}, because the unit does not receive "
@@ -496,7 +482,7 @@ def _warn_if_cache_is_ignored(job: ImageBuildJob) -> None:
             return
 
 
-def _build(job: ImageBuildJob) -> Failed | Uncertain | None:
+def _build_with_buildx(job: ImageBuildJob) -> Failed | Uncertain | None:
     result = _build_with_newest_bases(job) if job.is_forced else _run_buildx(job)
     # buildx prints hints and links after its error.
     reason = next((line for line in reversed(result.last_lines) if line.startswith("ERROR: ")), result.last_line)
@@ -510,13 +496,13 @@ def _build(job: ImageBuildJob) -> Failed | Uncertain | None:
 def _build_with_newest_bases(job: ImageBuildJob) -> ToolResult:
     """Pull the base images. `--pull` fails for an image that exists only in the engine, so then build without it."""
     pulled = _run_buildx(job, "--pull")
-    images = [match[1] for line in pulled.last_lines if (match := _PULL_FAILED.search(line))]
-    if not images or pulled.exit_code == 0 or pulled.cancelled or pulled.timed_out:
+    unpulled = [match[1] for line in pulled.last_lines if (match := _PULL_FAILED.search(line))]
+    if not unpulled or pulled.exit_code == 0 or pulled.cancelled or pulled.timed_out:
         return pulled
     result = _run_buildx(job)
     if result.exit_code == 0:
         job.context.warn(
-            f"{job.unit.name} was built from Docker's local base images, because {images[0]} could not be pulled.",
+            f"{job.unit.name} was built from Docker's local base images, because {unpulled[0]} could not be pulled.",
             "to update a base image, run `docker pull` for it and reapply the unit",
         )
     return result
@@ -552,9 +538,35 @@ def _login_variables(job: ImageBuildJob) -> Mapping[str, str]:
     }
 
 
-def _read_digest(path: Path) -> str | None:
+def _read_buildx_digest(path: Path) -> str | None:
     try:
-        digest = json.loads(path.read_bytes())[_DIGEST]
+        digest = json.loads(path.read_bytes())[_BUILDX_DIGEST_FIELD]
     except (OSError, ValueError, KeyError, TypeError):
         return None
     return str(digest) if is_digest(digest) else None
+
+
+def _declared_arguments(dockerfile: Path) -> set[str]:
+    """Return the names in a Dockerfile's `ARG` instructions."""
+    text = dockerfile.read_text(encoding="utf-8-sig", errors="replace")
+    without_comments = re.sub(r"(?m)^[ \t]*(#.*)?\n", "", text)
+    instructions = re.sub(r"\\[ \t]*\n", "", without_comments)
+    declarations = re.findall(r"(?im)^[ \t]*ARG[ \t](.*)", instructions)
+    return {word.partition("=")[0] for declaration in declarations for word in declaration.split()}
+
+
+def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
+    """Return the outcome of an unsuccessful builder command, or None. Building and pushing is always retryable.
+
+    `started` is whether the image may have been pushed once the command has run.
+    """
+    reason = interruption_reason(what, result, unit.timeout)
+    if reason is not None:
+        if result.start_error is not None:
+            return Failed(FailureCategory.START, retryable=True, message=reason, started=False)
+        return Uncertain(reason + timeout_advice(result))
+    if result.exit_code != 0:
+        detail = f": {result.last_line}" if result.last_line else ""
+        message = f"{what} exited with code {result.exit_code}{detail}"
+        return Failed(FailureCategory.EXECUTION, retryable=True, message=message, started=started)
+    return None

@@ -4,9 +4,8 @@ import base64
 import binascii
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import chain
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -53,7 +52,10 @@ def named_credentials(logins: Mapping[str, Login], context: ExecutionContext) ->
 
 def login_file(folder: Path, credentials: Mapping[str, Credentials], user_config: Path | None = None) -> Path:
     """Write a private auth file for the builder. It keeps all settings of `user_config` except for credentials."""
-    auths = {key: {"auth": login.encoded} for host, login in credentials.items() for key in login_keys(host)[:2]}
+    auths = {}
+    for host, login in credentials.items():
+        for key in login_keys(host)[:2]:
+            auths[key] = {"auth": login.encoded}
     settings = _read_auth_file(user_config) if user_config else {}
     kept = {name: value for name, value in settings.items() if name not in _CREDENTIAL_SETTINGS}
     path = folder / "config.json"
@@ -65,19 +67,36 @@ def own_credentials(host: str, context: ExecutionContext, path: str = "", tool: 
     """Look up repository `path` of a registry in auth files and credential helpers, in the builder's order."""
     name = PurePosixPath(host, path)
     namespaces = [str(namespace) for namespace in (name, *name.parents) if len(namespace.parts) > 1]
-    keys = (*namespaces, *login_keys(host)) if tool == BUILDAH else (*login_keys(host), *namespaces)
+    host_keys = login_keys(host)
+    auth_keys = (*namespaces, *host_keys) if tool == BUILDAH else (*host_keys, *namespaces)
     for file in _auth_files(context.variables, tool):
-        content = _read_auth_file(file)
-        helpers = {key: content.get("credHelpers", {}).get(key) for key in login_keys(host)}
-        from_helper = (_run_helper(str(helper), key, context) for key, helper in helpers.items() if helper)
-        store = content.get("credsStore")
-        from_store = (_run_helper(str(store), key, context) for key in helpers if store)
-        inline = (_parse_auth_entry(content.get("auths", {}).get(key)) for key in keys)
-        sources = (inline, from_store) if tool == BUILDAH else (from_store, inline)
-        if credentials := next(filter(None, chain(from_helper, *sources)), None):
-            context.mask(credentials.encoded)
-            return credentials
+        for credentials in _lookups(_read_auth_file(file), host_keys, auth_keys, tool, context):
+            if credentials:
+                context.mask(credentials.encoded)
+                return credentials
     return None
+
+
+def _lookups(
+    settings: Mapping[str, Any],
+    host_keys: tuple[str, ...],
+    auth_keys: tuple[str, ...],
+    tool: str,
+    context: ExecutionContext,
+) -> Iterator[Credentials | None]:
+    """Yield the result of each lookup in one auth file. A helper runs only when the caller requests its result."""
+    for key in host_keys:
+        if helper := settings.get("credHelpers", {}).get(key):
+            yield _run_helper(str(helper), key, context)
+    store = settings.get("credsStore")
+    from_store = (_run_helper(str(store), key, context) for key in host_keys if store)
+    from_auths = (_parse_auth_entry(settings.get("auths", {}).get(key)) for key in auth_keys)
+    if tool == BUILDAH:
+        yield from from_auths
+        yield from from_store
+    else:
+        yield from from_store
+        yield from from_auths
 
 
 def docker_directory(variables: Mapping[str, str]) -> Path:
@@ -93,7 +112,7 @@ def _auth_files(variables: Mapping[str, str], tool: str) -> list[Path]:
     files = (
         docker if tool != BUILDAH else None,
         variables.get("REGISTRY_AUTH_FILE"),
-        docker if variables.get("DOCKER_CONFIG") else None,
+        docker if variables.get("DOCKER_CONFIG") else None,  # its position for buildah, if the variable is set
         f"{runtime}/containers/auth.json" if runtime else f"/run/containers/{os.getuid()}/auth.json",
         Path(variables.get("XDG_CONFIG_HOME") or home / ".config", "containers/auth.json"),
         home / ".docker/config.json",

@@ -65,12 +65,10 @@ class _Access(Struct, frozen=True):
 class _StoredImages(Struct, frozen=True):
     """The unit's images in the registry before an execution."""
 
-    existing: ImageManifest | None
-    """The image with the execution key's tag."""
-    shared: ImageManifest | None
-    """The image with the tag from `shared_key_tag`, which another environment may have built."""
-    previous: ImageManifest | None
-    """The receipt's image."""
+    by_key_tag: ImageManifest | None
+    by_shared_key_tag: ImageManifest | None
+    """Another environment may have built this image."""
+    from_receipt: ImageManifest | None
     intact: tuple[ImageManifest, ...]
     """Those of the three that have all their platforms."""
 
@@ -86,43 +84,44 @@ class _Interrupted(Exception):
 def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     """Reuse or build an image, and tag it. Fail before building if the registry is unavailable."""
     spec = image_spec(unit.spec)
-    started = False
+    started = False  # whether the registry may have been changed
     try:
         with _open_registry(spec, context) as access:
             stored = _stored_images(unit, context, access.registry)
             started = True
             return _publish(unit, spec, context, access, stored)
     except _TagConflict as error:
-        return Failed(FailureCategory.EXECUTION, True, str(error))
+        return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
     except _Interrupted as error:
         return Uncertain(str(error))
     except (CredentialsUnfit, RegistryError) as error:
         return replace(_registry_failure(error), started=started)
     except InvalidEpoch as error:
-        return Failed(FailureCategory.START, True, str(error), started=False)
+        return Failed(FailureCategory.START, retryable=True, message=str(error), started=False)
     except (StagingFailed, IgnoreFileInvalid, NylError, OSError) as error:
-        started &= isinstance(error, OSError)  # the others occur only before the build
-        return Failed(FailureCategory.START, True, f"the build context could not be prepared: {error}", started=started)
+        started = started and isinstance(error, OSError)
+        message = f"the build context could not be prepared: {error}"
+        return Failed(FailureCategory.START, retryable=True, message=message, started=started)
 
 
 def verify_image(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
     """Check that the registry still has the receipt's image for every platform."""
     spec = image_spec(unit.spec)
-    published = _receipt_digests(receipt)
-    if not published:
-        return Failed(FailureCategory.EXECUTION, False, "the unit's receipt has no image artifact")
+    digests = _receipt_digests(receipt)
+    if not digests:
+        return Failed(FailureCategory.EXECUTION, retryable=False, message="the unit's receipt has no image artifact")
     try:
         with _open_registry(spec, context, read_only=True) as access:
-            missing = [digest for digest in published if access.registry.manifest(digest) is None]
+            missing = [digest for digest in digests if access.registry.manifest(digest) is None]
             if not missing:
                 _warn_if_untagged(unit, context, receipt, access.registry)
     except (CredentialsUnfit, RegistryError) as error:
         return _registry_failure(error)
     except OSError as error:
-        return Failed(FailureCategory.EXECUTION, True, str(error))
+        return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
     if missing:
         return Verified(True, f"the registry does not hold {spec.repository}@{missing[0]} any more")
-    return Verified(False)
+    return Verified(drifted=False)
 
 
 def key_tag(execution_key: str) -> str:
@@ -158,7 +157,9 @@ def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bo
     """
     if named == digest:
         return TagAction.KEEP
-    return TagAction.SET if named is None or named in own or move else TagAction.REFUSE
+    if named is None or named in own or move:
+        return TagAction.SET
+    return TagAction.REFUSE
 
 
 def shared_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, ...]:
@@ -171,21 +172,14 @@ def shared_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, 
 
 
 def _stored_images(unit: ResolvedUnit, context: ExecutionContext, registry: Registry) -> _StoredImages:
-    existing = registry.manifest(key_tag(context.execution_key))
+    by_key_tag = registry.manifest(key_tag(context.execution_key))
     shared_tag = shared_key_tag(unit, context)
-    shared = registry.manifest(shared_tag) if shared_tag else None
-    recorded = _receipt_digests(context.receipt)
-    previous = registry.manifest(recorded[0]) if recorded else None
-    intact = tuple(image for image in (existing, shared, previous) if image and _is_complete(image, registry))
-    return _StoredImages(existing, shared, previous, intact)
-
-
-def _reusable_image(stored: _StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
-    """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
-    for image in (stored.existing, stored.shared):
-        if image and image in stored.intact and _matches_platform(image, spec, registry):
-            return image
-    return None
+    by_shared_key_tag = registry.manifest(shared_tag) if shared_tag else None
+    receipt_digests = _receipt_digests(context.receipt)
+    from_receipt = registry.manifest(receipt_digests[0]) if receipt_digests else None
+    images = (by_key_tag, by_shared_key_tag, from_receipt)
+    intact = tuple(image for image in images if image and _is_intact(image, registry))
+    return _StoredImages(by_key_tag, by_shared_key_tag, from_receipt, intact)
 
 
 def _publish(
@@ -193,51 +187,43 @@ def _publish(
 ) -> Outcome:
     registry = access.registry
     tag = key_tag(context.execution_key)
-    existing = stored.existing
-    intact = stored.intact
-    is_forced = _is_forced(context.receipt, tag, has_image=stored.previous in intact)
+    is_forced = _is_rebuild_forced(context.receipt, tag, has_image=stored.from_receipt in stored.intact)
     reused = None if is_forced else _reusable_image(stored, spec, registry)
     if reused:
-        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, {})
+        pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})
     else:
-        pushed = _build(unit, spec, context, access, existing, is_forced=is_forced)
+        pushed = _build(unit, spec, context, access, stored.by_key_tag, is_forced=is_forced)
     if not isinstance(pushed, PushedImage):
-        return _diagnose(pushed, registry)
+        return _explain_push_failure(pushed, registry)
     manifest = registry.manifest(pushed.digest)
     if manifest is None:
         raise RegistryError(f"image {pushed.digest} was pushed, but was not found in {registry.repository.host}")
     skipped = _skipped_tags(spec, context)
     artifact = _artifact(spec, manifest, registry, tag, skipped)
-    _protect(manifest, registry)
-    for image in intact:
+
+    _set_digest_tags(manifest, registry)
+    for image in stored.intact:
         if image != manifest:
-            _protect_previous(image, registry, context)
+            _protect_replaced_image(image, registry, context)
     _set_key_tags(unit, manifest, stored, registry, context, is_reused=reused is not None)
-    own_digests = {image.digest for image in (existing, stored.shared) if image}
-    own_digests.update(_receipt_digests(context.receipt)[:1])
-    # Check all tags first. A failure records no tags, so one that it had set would conflict in the next commit.
-    outdated = [
-        each
-        for each in spec.tags
-        if each not in skipped and _needs_update(each, manifest, own_digests, spec, context.receipt, registry)
-    ]
-    with context.stopping() as stop:
-        for extra_tag in outdated:
-            _set_tag(extra_tag, manifest, unit, registry, stop)
-    if skipped:
-        context.warn(
-            f"The preview skipped the tags of {spec.repository} that are the same in every preview: "
-            f"{', '.join(skipped)}.",
-            "no action is needed; to tag a preview's image, use `{{ environment.metadata.name }}` in `spec.tags`",
-        )
-    previous = context.receipt.artifacts.get(ARTIFACT, {})
-    return Succeeded(artifacts={ARTIFACT: with_earlier_tags(artifact, previous)}, versions=pushed.versions)
+    _set_spec_tags(unit, spec, manifest, stored, registry, context, skipped)
+
+    previous_artifact = context.receipt.artifacts.get(ARTIFACT, {})
+    return Succeeded(artifacts={ARTIFACT: with_earlier_tags(artifact, previous_artifact)}, versions=pushed.versions)
+
+
+def _reusable_image(stored: _StoredImages, spec: ImageSpec, registry: Registry) -> ImageManifest | None:
+    """Prefer the environment's own image, so that a rollback deploys the digest that it ran before."""
+    for image in (stored.by_key_tag, stored.by_shared_key_tag):
+        if image and image in stored.intact and _matches_platform(image, spec, registry):
+            return image
+    return None
 
 
 def _skipped_tags(spec: ImageSpec, context: ExecutionContext) -> tuple[str, ...]:
-    if not (spec.tags and isinstance(context, UnitContext) and context.is_preview):
-        return ()
-    return shared_tags(spec, context.other_preview_spec())
+    if spec.tags and isinstance(context, UnitContext) and context.is_preview:
+        return shared_tags(spec, context.other_preview_spec())
+    return ()
 
 
 def _build(
@@ -245,13 +231,17 @@ def _build(
     spec: ImageSpec,
     context: ExecutionContext,
     access: _Access,
-    existing: ImageManifest | None,
+    by_key_tag: ImageManifest | None,
     *,
     is_forced: bool,
 ) -> PushedImage | Failed | Uncertain:
     """Build and push. A rebuild gets a unique tag, because the key tag may be immutable or its image's only tag."""
-    tag = key_tag(context.execution_key) + (f"-{secrets.token_hex(4)}" if existing else "")
-    known = existing.digest if existing and _is_complete(existing, access.registry) else None
+    tag = key_tag(context.execution_key)
+    earlier_digest = None
+    if by_key_tag:
+        tag += f"-{secrets.token_hex(4)}"
+        if _is_intact(by_key_tag, access.registry):
+            earlier_digest = by_key_tag.digest
     epoch = build_epoch(spec, context)
     staged = stage(spec, context)
     with _private_directory(context.temporary / "build-secrets") as directory:
@@ -260,7 +250,17 @@ def _build(
             file.touch(mode=0o600)
             file.write_bytes(context.secrets[spec.build_secrets[name]].encode(errors="surrogateescape"))
         job = ImageBuildJob(
-            unit, spec, staged, context, access.registry, tag, access.login_file, known, files, epoch, is_forced
+            unit,
+            spec,
+            staged,
+            context,
+            access.registry,
+            tag,
+            access.login_file,
+            known=earlier_digest,
+            secret_files=files,
+            epoch=epoch,
+            is_forced=is_forced,
         )
         pushed = _BUILDERS[spec.tool]().push(job)
     if isinstance(pushed, PushedImage) and (ignore_file := missing_ignore_file(spec, context)):
@@ -268,46 +268,51 @@ def _build(
     return pushed
 
 
-def _is_forced(receipt: ReceiptFacts, tag: str, *, has_image: bool) -> bool:
-    """Return whether an operator requested a new build. `has_image` is whether the receipt's image still exists."""
+def _is_rebuild_forced(receipt: ReceiptFacts, tag: str, *, has_image: bool) -> bool:
+    """Return whether an operator requested a new build with `--reapply`.
+
+    `tag` is the key tag, and `has_image` is whether the receipt's image is intact. nyl sets `receipt.drifted` both for
+    `--reapply` and for the repair of drift, which for this kind of unit is a deleted image.
+    """
     if not _receipt_digests(receipt):
-        return receipt.drifted
-    # `drifted` is also set for the repair of a deleted image. It is not set when a failed --reapply is retried, but
-    # then the receipt already has this key.
-    return has_image and (receipt.drifted or tag in receipt.artifacts[ARTIFACT].get("tags", ()))
+        return receipt.drifted  # there is no image to repair
+    if not has_image:
+        return False  # a repair may reuse an image
+    return receipt.drifted or tag in receipt.artifacts[ARTIFACT].get("tags", ())
 
 
-def _is_complete(manifest: ImageManifest, registry: Registry) -> bool:
+def _is_intact(manifest: ImageManifest, registry: Registry) -> bool:
     return all(registry.manifest(digest) for _, digest in manifest.platforms or ())
 
 
 def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Registry) -> bool:
     """Without `spec.platforms`, machines with different architectures share an execution key."""
     architecture = _ARCHITECTURES.get(platform.machine(), platform.machine())
-    return bool(spec.platforms) or any(
-        image.platform.split("/")[1] == architecture for image in registry.images(manifest)
-    )
+    if spec.platforms:
+        return True
+    return any(image.platform.split("/")[1] == architecture for image in registry.images(manifest))
 
 
-def _protect(manifest: ImageManifest, registry: Registry) -> None:
-    """Set the permanent tags of an image and its platforms. Some registries delete an index's untagged images."""
-    for digest in (*(digest for _, digest in manifest.platforms or ()), manifest.digest):
+def _set_digest_tags(manifest: ImageManifest, registry: Registry) -> None:
+    """Tag an image and each of its platforms, because some registries delete untagged images that an index lists."""
+    platform_digests = [digest for _, digest in manifest.platforms or ()]
+    for digest in (*platform_digests, manifest.digest):
         tag = digest_tag(digest)
         if registry.manifest(tag) is None and (image := registry.manifest(digest)):
-            _create_tag(tag, image, registry)
+            _create_nyl_tag(tag, image, registry)
 
 
-def _create_tag(tag: str, manifest: ImageManifest, registry: Registry) -> None:
+def _create_nyl_tag(tag: str, manifest: ImageManifest, registry: Registry) -> None:
     try:
         registry.set_tag(tag, manifest)
     except TagRefused as error:
         raise TagRefused(f"the registry rejected tag {tag}: {error}; allow pushing `nyl-*` tags") from None
 
 
-def _protect_previous(manifest: ImageManifest, registry: Registry, context: ExecutionContext) -> None:
-    """Tag an image that may still be deployed. A corrupt one must not prevent its own replacement."""
+def _protect_replaced_image(manifest: ImageManifest, registry: Registry, context: ExecutionContext) -> None:
+    """Set the digest tags of an earlier image, which may still be deployed."""
     try:
-        _protect(manifest, registry)
+        _set_digest_tags(manifest, registry)
     except TagRefused as error:
         context.warn(
             f"The previous image {registry.repository.name}@{manifest.digest} has no permanent tag: {error}.",
@@ -326,17 +331,17 @@ def _set_key_tags(
 ) -> None:
     """Set the tags by which later executions find the image. A first build was already pushed with the unit's own."""
     own_tag = key_tag(context.execution_key)
-    if stored.existing and stored.existing != manifest:
+    if stored.by_key_tag and stored.by_key_tag != manifest:
         _move_key_tag(own_tag, manifest, registry, context)
-    elif is_reused and not stored.existing:
-        _create_tag(own_tag, manifest, registry)
+    elif is_reused and not stored.by_key_tag:
+        _create_nyl_tag(own_tag, manifest, registry)
     shared_tag = shared_key_tag(unit, context)
-    if shared_tag is None or stored.shared == manifest:
+    if shared_tag is None or stored.by_shared_key_tag == manifest:
         return
     # Another environment may have set the tag during the build.
     if registry.manifest(shared_tag) is None:
-        _create_tag(shared_tag, manifest, registry)
-    elif stored.shared and not is_reused:
+        _create_nyl_tag(shared_tag, manifest, registry)
+    elif stored.by_shared_key_tag and not is_reused:  # this build replaces the shared image
         _move_key_tag(shared_tag, manifest, registry, context)
 
 
@@ -348,6 +353,73 @@ def _move_key_tag(tag: str, manifest: ImageManifest, registry: Registry, context
             f"Tag {tag} of {registry.repository.name} still points to the previous build: {error}.",
             "to use a new build in another environment, run `nyl reconcile` there with --reapply",
         )
+
+
+def _set_spec_tags(
+    unit: ResolvedUnit,
+    spec: ImageSpec,
+    manifest: ImageManifest,
+    stored: _StoredImages,
+    registry: Registry,
+    context: ExecutionContext,
+    skipped: tuple[str, ...],
+) -> None:
+    own_digests = {image.digest for image in (stored.by_key_tag, stored.by_shared_key_tag) if image}
+    own_digests.update(_receipt_digests(context.receipt)[:1])  # the receipt's image, without its platforms
+    # Check all tags first. A failure records no tags, so one that it had set would conflict in the next commit.
+    outdated = [
+        tag
+        for tag in spec.tags
+        if tag not in skipped and _needs_update(tag, manifest, own_digests, spec, context.receipt, registry)
+    ]
+    with context.stopping() as stop:
+        for tag in outdated:
+            _set_spec_tag(tag, manifest, unit, registry, stop)
+    if skipped:
+        context.warn(
+            f"The preview skipped the tags of {spec.repository} that are the same in every preview: "
+            f"{', '.join(skipped)}.",
+            "no action is needed; to tag a preview's image, use `{{ environment.metadata.name }}` in `spec.tags`",
+        )
+
+
+def _needs_update(
+    tag: str, manifest: ImageManifest, own_digests: set[str], spec: ImageSpec, receipt: ReceiptFacts, registry: Registry
+) -> bool:
+    """Return whether a tag does not point to the image yet. Raises _TagConflict if it may not be moved."""
+    current = registry.manifest(tag)
+    target = current.digest if current else None
+    match tag_action(manifest.digest, target, own_digests, move=spec.move_tags):
+        case TagAction.KEEP:
+            return False
+        case TagAction.REFUSE if target and not _was_moved_by_nyl(tag, target, receipt, registry):
+            raise _TagConflict(
+                f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
+                "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
+            )
+    return True
+
+
+def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:
+    """Return whether a tag that the unit set points to an image that nyl built, as after another environment's run."""
+    if tag not in recorded_tags(receipt.artifacts.get(ARTIFACT, {}), registry.repository.name):
+        return False
+    return registry.manifest(digest_tag(target)) is not None
+
+
+def _set_spec_tag(tag: str, manifest: ImageManifest, unit: ResolvedUnit, registry: Registry, stop: StopRequest) -> None:
+    if stop.requested:
+        reason = (
+            f"the unit timed out after {format_duration(unit.timeout)}" if stop.timed_out else "the run was cancelled"
+        )
+        raise _Interrupted(f"{reason}; image {manifest.digest} was pushed, but tag {tag} was not set")
+    try:
+        registry.set_tag(tag, manifest)
+    except TagRefused as error:
+        raise _TagConflict(
+            f"the registry rejected setting tag {tag} of {registry.repository.name} to {manifest.digest}: {error}; "
+            "use unique tags in `spec.tags`, or allow mutable tags in the registry"
+        ) from None
 
 
 def _warn_if_untagged(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts, registry: Registry) -> None:
@@ -393,14 +465,16 @@ def _private_directory(directory: Path) -> Iterator[Path]:
 
 def _registry_failure(error: CredentialsUnfit | RegistryError) -> Failed:
     if isinstance(error, CredentialsUnfit):
-        return Failed(FailureCategory.CREDENTIALS, True, str(error))
+        return Failed(FailureCategory.CREDENTIALS, retryable=True, message=str(error))
     if isinstance(error, RegistryDenied):
         fix = "set the credentials in `spec.registryAuth`, or run `docker login`"
-        return Failed(FailureCategory.CREDENTIALS, True, f"the registry denied access: {error}; {fix}")
-    return Failed(FailureCategory.EXECUTION, True, str(error))
+        return Failed(
+            FailureCategory.CREDENTIALS, retryable=True, message=f"the registry denied access: {error}; {fix}"
+        )
+    return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
 
 
-def _diagnose(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncertain:
+def _explain_push_failure(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncertain:
     """Add the registry's error to a builder failure if the registry rejects pushes."""
     if isinstance(failure, Uncertain) or failure.category is not FailureCategory.EXECUTION:
         return failure
@@ -414,51 +488,11 @@ def _diagnose(failure: Failed | Uncertain, registry: Registry) -> Failed | Uncer
     return failure
 
 
-def _needs_update(
-    tag: str, manifest: ImageManifest, own_digests: set[str], spec: ImageSpec, receipt: ReceiptFacts, registry: Registry
-) -> bool:
-    """Return whether a tag does not point to the image yet. Raises _TagConflict if it may not be moved."""
-    current = registry.manifest(tag)
-    target = current.digest if current else None
-    match tag_action(manifest.digest, target, own_digests, move=spec.move_tags):
-        case TagAction.KEEP:
-            return False
-        case TagAction.REFUSE if target and not _was_moved_by_nyl(tag, target, receipt, registry):
-            raise _TagConflict(
-                f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
-                "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
-            )
-    return True
-
-
-def _set_tag(tag: str, manifest: ImageManifest, unit: ResolvedUnit, registry: Registry, stop: StopRequest) -> None:
-    if stop.requested:
-        reason = (
-            f"the unit timed out after {format_duration(unit.timeout)}" if stop.timed_out else "the run was cancelled"
-        )
-        raise _Interrupted(f"{reason}; image {manifest.digest} was pushed, but tag {tag} was not set")
-    try:
-        registry.set_tag(tag, manifest)
-    except TagRefused as error:
-        raise _TagConflict(
-            f"the registry rejected setting tag {tag} of {registry.repository.name} to {manifest.digest}: {error}; "
-            "use unique tags in `spec.tags`, or allow mutable tags in the registry"
-        ) from None
-
-
-def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:
-    """Return whether a tag that the unit set points to an image that nyl built, as after another environment's run."""
-    if tag not in recorded_tags(receipt.artifacts.get(ARTIFACT, {}), registry.repository.name):
-        return False
-    return registry.manifest(digest_tag(target)) is not None
-
-
 def _artifact(
     spec: ImageSpec, manifest: ImageManifest, registry: Registry, tag: str, skipped: Collection[str]
 ) -> dict[str, object]:
     images = registry.images(manifest)
-    # Consumers select a tag by its position, so a skipped one is replaced with a tag that points to this image.
-    tags = [digest_tag(manifest.digest) if each in skipped else each for each in spec.tags]
+    spec_tags = [digest_tag(manifest.digest) if name in skipped else name for name in spec.tags]
     return {
         "apiVersion": API_VERSION,
         "kind": KIND,
@@ -467,7 +501,7 @@ def _artifact(
         "reference": f"{spec.repository}@{manifest.digest}",
         "platforms": [image.platform for image in images],
         "platformDigests": {image.platform: image.digest for image in images},
-        "tags": [tag, *tags],
+        "tags": [tag, *spec_tags],
     }
 
 

@@ -32,8 +32,8 @@ from nyl.units.stopping import StopRequest
 if TYPE_CHECKING:
     from requests import PreparedRequest, Response
 
-_UNREADABLE = (OSError, ValueError, KeyError, TypeError, AttributeError)
-"""Errors in the builder's configuration. They leave verification enabled, and the builder reports them."""
+_INVALID_CONFIGURATION = (OSError, ValueError, KeyError, TypeError, AttributeError)
+"""Raised for a missing or malformed builder configuration. nyl keeps verifying TLS, and the builder reports errors."""
 _TIMEOUT_SECONDS = 30
 _MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 _MAX_REDIRECTS = 10
@@ -101,7 +101,7 @@ class Transport:
             self._session.mount(scheme, adapter)
         self._auth: AuthBase = _Anonymous()
         self._uses_plain_http = False
-        self._has_used_tls = False
+        self._insecure_tls_worked = False
 
     def request(self, method: str, url: str, **options: Any) -> "Response":
         """Send a request, authenticating if the registry itself challenges it. Raises RegistryError."""
@@ -209,20 +209,20 @@ class Transport:
 
     def _send_with_retries(self, method: str, url: str, **options: Any) -> "Response":
         stop = self._options.stop
-        requested_wait = 0.0
+        retry_after = 0.0
 
         def pause(seconds: float) -> None:
             events = select.poll()
             if stop is not None:
                 events.register(stop.token.requested, select.POLLIN)
-            events.poll(max(seconds, requested_wait) * 1000)
+            events.poll(max(seconds, retry_after) * 1000)
             if stop is not None and stop.requested:
                 raise RegistryError(f"the unit timed out or was cancelled while waiting for {urlsplit(url).netloc}")
 
         for _ in attempts(pause, _ATTEMPTS, _BACKOFF):
             response = self._send_once(method, self.with_scheme(url), **options)
-            requested_wait = _retry_after(response)
-            if not is_temporary(response) or requested_wait > _MAX_WAIT_SECONDS:
+            retry_after = _retry_after(response)
+            if not is_temporary(response) or retry_after > _MAX_WAIT_SECONDS:
                 break
         return response
 
@@ -247,13 +247,14 @@ class Transport:
             )
         except requests.RequestException as error:
             # An insecure registry may support only HTTP. Once TLS has worked, a failure must not cause a downgrade.
-            if skips_verification and not self._has_used_tls:
+            if skips_verification and not self._insecure_tls_worked:
                 self._uses_plain_http = True
                 return self._send_once(method, self.with_scheme(url), **options)
             raise _unreachable(url, error) from None
         except ValueError as error:
             raise RegistryError(f"{self._repository.host} returned an invalid URL: {error}") from None
-        self._has_used_tls |= skips_verification
+        if skips_verification:
+            self._insecure_tls_worked = True
         return response
 
     def _proxies(self, url: str) -> dict[str, str]:
@@ -268,8 +269,10 @@ def tls_settings(repository: ImageRepository, tool: str, context: ExecutionConte
     """Read `certs.d` and the list of insecure registries. Raises OSError for an unreadable certificate."""
     home = Path(context.variables.get("HOME", "/"))
     if tool == BUILDAH:
-        directories = [home / ".config/containers", Path("/etc/containers"), Path("/etc/docker")]
-        files = _registry_files(context.variables.get("CONTAINERS_REGISTRIES_CONF"), *directories[:2])
+        user = home / ".config/containers"
+        system = Path("/etc/containers")
+        directories = [user, system, Path("/etc/docker")]
+        files = _registry_files(context.variables.get("CONTAINERS_REGISTRIES_CONF"), user, system)
         is_insecure = _is_insecure_for_buildah(repository, files)
     else:
         directories = [home / ".docker", home / ".config/docker", Path("/etc/docker")]
@@ -330,8 +333,13 @@ def _retry_after(response: "Response") -> float:
 
 
 def _bypasses_proxy(host: str, no_proxy: str) -> bool:
-    names = [name.strip().lstrip(".") for name in no_proxy.split(",")]
-    return any(name == "*" or (name and (host == name or host.endswith(f".{name}"))) for name in names)
+    for entry in no_proxy.split(","):
+        domain = entry.strip().lstrip(".")
+        if domain == "*":
+            return True
+        if domain and (host == domain or host.endswith(f".{domain}")):
+            return True
+    return False
 
 
 def _registry_files(override: str | None, user: Path, system: Path) -> Iterator[Path]:
@@ -343,36 +351,37 @@ def _registry_files(override: str | None, user: Path, system: Path) -> Iterator[
 
 
 def _is_insecure_for_buildah(repository: ImageRepository, files: Iterator[Path]) -> bool:
-    matches: dict[str, bool] = {}
+    insecure_by_prefix: dict[str, bool] = {}
     for file in files:
-        with suppress(*_UNREADABLE):
+        with suppress(*_INVALID_CONFIGURATION):
             for entry in tomllib.loads(file.read_text("utf-8"))["registry"]:
-                prefix = entry.get("prefix") or entry["location"]
+                prefix = entry.get("prefix") or entry["location"]  # such as `example.com/team` or `*.example.com`
                 if f"{repository.name}/".startswith(f"{prefix}/") or fnmatchcase(repository.host, prefix):
-                    # With a different location, the flag describes that other registry.
-                    matches[prefix] = entry.get("insecure") is True and entry.get("location") in (None, "", prefix)
-    return bool(matches) and matches[max(matches, key=len)]
+                    is_remapped = entry.get("location") not in (None, "", prefix)
+                    insecure_by_prefix[prefix] = entry.get("insecure") is True and not is_remapped
+    if not insecure_by_prefix:
+        return False
+    return insecure_by_prefix[max(insecure_by_prefix, key=len)]
 
 
 def _is_insecure_for_docker(repository: ImageRepository, file: Path) -> bool:
-    with suppress(*_UNREADABLE):
+    with suppress(*_INVALID_CONFIGURATION):
         names = [name.rpartition("://")[2] for name in json.loads(file.read_bytes())["insecure-registries"]]
-        return repository.host in names or any(
-            ip_address(repository.host.partition(":")[0]) in ip_network(name, strict=False)
-            for name in names
-            if "/" in name
-        )
+        if repository.host in names:
+            return True
+        address = repository.host.partition(":")[0]
+        return any(ip_address(address) in ip_network(name, strict=False) for name in names if "/" in name)
     return False
 
 
 def _write_bundle(authorities: list[Path], context: ExecutionContext) -> str | None:
     """Like the builders, keep trusting public authorities with SSL_CERT_FILE, and ignore that file if it is missing."""
-    extra = context.variables.get("SSL_CERT_FILE", "")
-    if not extra and not authorities:
+    ssl_cert_file = context.variables.get("SSL_CERT_FILE", "")
+    if not ssl_cert_file and not authorities:
         return None
     files = [Path(DEFAULT_CA_BUNDLE_PATH), *authorities]
-    if Path(extra).is_file():
-        files.append(Path(extra))
+    if Path(ssl_cert_file).is_file():
+        files.append(Path(ssl_cert_file))
     bundle = context.temporary / "ca-bundle.pem"
     bundle.write_bytes(b"\n".join(file.read_bytes() for file in files))
     return str(bundle)

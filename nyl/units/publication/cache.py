@@ -24,7 +24,7 @@ from nyl.units.completion import Completion
 from nyl.units.publication.expansion import RELEASES
 from nyl.units.source_project import SourceProject
 
-if TYPE_CHECKING:  # most targets have no fromPublication bindings
+if TYPE_CHECKING:  # most targets have no `fromPublication` inputs
     from nyl.kubernetes.publication.branch import PublishedFolder
 
 
@@ -51,7 +51,10 @@ class CompletionCache(Struct, frozen=True, dict=True):
     def recall(self) -> Completion | None:
         """Return the cached completion if it is still valid."""
         entry = self._table.get(self._key)
-        return self._completion(entry) if entry and entry.reads.hold_in(self.source.tree) else None
+        if entry is None:
+            return None
+        are_files_unchanged = entry.reads.hold_in(self.source.tree)
+        return self._completion(entry) if are_files_unchanged else None
 
     def keep(
         self, releases: Mapping[str, Any], fingerprint: str, readiness: tuple[str, ...], reads: TreeReads
@@ -72,20 +75,26 @@ class CompletionCache(Struct, frozen=True, dict=True):
     def _key(self) -> str:
         source = self.source
         spec = self.spec
-        document, _ = target_document(source.project, spec["target"])
-        bindings = [fields for _, _, fields in written_bindings(document, "fromPublication")]
-        carried = sorted(
-            {binding["carryFileFromWorktree"] for binding in bindings if "carryFileFromWorktree" in binding}
+        target, _ = target_document(source.project, spec["target"])
+        file_inputs = [fields for _, _, fields in written_bindings(target, "fromPublication")]
+        worktree_paths = sorted(
+            {fields["carryFileFromWorktree"] for fields in file_inputs if "carryFileFromWorktree" in fields}
         )
-        state = sorted({binding["path"] for binding in bindings})
+        published_paths = sorted({fields["path"] for fields in file_inputs})
         return digest(
             [
                 [self._declarations, source.project.folder, source.own_url],
-                [spec["target"], spec.get(RELEASES, {}), spec.get("teardownWait"), document["spec"].get("copyOf")],
-                {path: _file_digest(lambda file: source.session.carry_files.read(file), path) for path in carried},
-                {path: _file_digest(lambda file: self.published.read(file), path) for path in state},
+                [spec["target"], spec.get(RELEASES, {}), spec.get("teardownWait"), target["spec"].get("copyOf")],
+                {path: _file_digest(self._read_from_worktree, path) for path in worktree_paths},
+                {path: _file_digest(self._read_published, path) for path in published_paths},
             ]
         )
+
+    def _read_from_worktree(self, path: str) -> bytes | None:
+        return self.source.session.carry_files.read(path)
+
+    def _read_published(self, path: str) -> bytes | None:
+        return self.published.read(path)
 
     @property
     def _declarations(self) -> list[Any]:
@@ -105,5 +114,5 @@ def _file_digest(read: Callable[[str], bytes | None], path: str) -> str | None:
     try:
         content = read(path)
     except NylError as error:
-        return f"refused: {error.diagnostic.message}"  # rendering reports the error if it reads the file
+        return f"refused: {error.diagnostic.message}"
     return None if content is None else hashlib.sha256(content).hexdigest()

@@ -15,7 +15,7 @@ from nyl.units.publication.live import OWN_CLUSTER
 
 COPY = "copy"
 """The generated spec field that describes a preview's copy."""
-_PLACE = ("repository", "branch", "cluster", "destination")
+_LOCATION_KEYS = ("repository", "branch", "cluster", "destination")
 _TEARDOWN_WAIT = {"strategy": "observe", "duration": "10m"}
 
 
@@ -23,16 +23,17 @@ def with_copy(spec: Mapping[str, Any], project: Project) -> Mapping[str, Any]:
     """Describe the copy in its unit's spec, and make the teardown observe the cluster. Raises NylError."""
     declared = spec.get("teardownWait") or {}
     wait = {**_TEARDOWN_WAIT, **declared} if declared.get("strategy") == "observe" else _TEARDOWN_WAIT
-    return {**spec, "teardownWait": wait, COPY: _describe(project, spec["target"])}
+    return {**spec, "teardownWait": wait, COPY: _describe_copy(project, spec["target"])}
 
 
 def check_same_place(spec: Mapping[str, Any], project: Project) -> None:
     """Raise NYL-PREVIEW-INVALID if a project would publish the copy in a recorded spec somewhere else."""
-    preview = spec["target"]
+    preview = spec["target"]  # the copy has the preview's name
     if COPY not in spec or preview not in project.kubernetes.target_names():
         return
-    current = _describe(project, preview)
-    if changed := [key for key in _PLACE if not _is_same(key, spec[COPY][key], current[key])]:
+    current = _describe_copy(project, preview)
+    changed = [key for key in _LOCATION_KEYS if not _is_same(key, spec[COPY][key], current[key])]
+    if changed:
         location = declared_target(project, preview).location
         raise NylError(
             Code.PREVIEW_INVALID,
@@ -44,17 +45,21 @@ def check_same_place(spec: Mapping[str, Any], project: Project) -> None:
 
 
 def _is_same(key: str, recorded: str, current: str) -> bool:
-    return recorded == current or (key == "destination" and {recorded, current} <= OWN_CLUSTER)
+    if key == "destination" and recorded in OWN_CLUSTER and current in OWN_CLUSTER:
+        return True
+    return recorded == current
 
 
-def _describe(project: Project, name: str) -> dict[str, str]:
+def _describe_copy(project: Project, name: str) -> dict[str, str]:
     target = declared_target(project, name)
     cluster = effective_target(collect_declarations(project, Problems()), target).cluster
     repository = target.publication.repository
+    url = comparable_url(repository.url) if repository else ""  # "" is the project's repository
+    destination = cluster.destination.server or cluster.destination.name or ""
     return {
         "of": target.copy_of or "",
-        "repository": comparable_url(repository.url) if repository else "",
+        "repository": url,
         "branch": target.publication.revision,
         "cluster": cluster.name,
-        "destination": cluster.destination.server or cluster.destination.name or "",
+        "destination": destination,
     }
