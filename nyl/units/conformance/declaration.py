@@ -1,4 +1,9 @@
-"""Static conformance checks of a driver's declarations."""
+"""Check what a driver declares about a spec, without executing a unit.
+
+A driver's author supplies valid sample specs to `declaration_problems`. It calls the methods that take only a spec,
+such as `capabilities`, `recovery` and `inputs`, and checks that their results are consistent and repeatable. Each
+problem is a phrase whose subject is the driver, such as "reports change digests, but cannot plan".
+"""
 
 import copy
 from collections.abc import Iterable, Mapping
@@ -40,12 +45,14 @@ def declaration_problems(driver: Driver, specs: Iterable[Mapping[str, Any]]) -> 
             problems += spec_problems + _variant_problems(driver, spec)
         except Exception as error:
             problems.append(f"raises {type(error).__name__} for a valid spec: {error}")
+    # The capabilities of a rejected spec are unknown, and it may be the only spec that uses a method.
     if not rejections:
         problems += _unused_methods(driver, seen_capabilities)
     return list(dict.fromkeys(problems + rejections))
 
 
 def _spec_problems(driver: Driver, spec: Mapping[str, Any]) -> tuple[list[str], frozenset[Capability]]:
+    """Return the problems with one spec, and the capabilities that the driver declares for it."""
     before = copy.deepcopy(spec)
     problems = []
     capabilities = driver.capabilities(spec)
@@ -86,7 +93,7 @@ def _secret_problems(driver: Driver, spec: Mapping[str, Any]) -> list[str]:
 
 
 def _unused_methods(driver: Driver, seen_capabilities: set[Capability]) -> list[str]:
-    """Report methods that nyl never calls because no spec has their capability."""
+    """Report methods that nyl never calls, such as `verify` if no spec has the capability of that name."""
     return [
         f"has method {main_method}, but no spec has capability {capability}"
         for capability, (main_method, *_) in CAPABILITY_METHODS.items()
@@ -104,6 +111,7 @@ def _input_problems(spec: Mapping[str, Any], inputs: Inputs, again: Inputs) -> l
     if not isinstance(inputs, Inputs):
         return [f"returns {inputs!r} instead of Inputs"]
     problems = [] if inputs == again else ["returns different inputs on each call"]
+    # A source is a spec field that refers to files. It is identified by its JSON Pointer, such as `/context`.
     pointers = {source.pointer for source in inputs.sources}
     problems += [
         f"declares source {pointer}, which is not in the spec" for pointer in pointers if not _has(spec, pointer)
@@ -115,16 +123,18 @@ def _input_problems(spec: Mapping[str, Any], inputs: Inputs, again: Inputs) -> l
 
 
 def _variant_problems(driver: Driver, spec: Mapping[str, Any]) -> list[str]:
-    """Check variants of a spec: reordered keys, omitted neutral fields and unresolved references."""
+    """Edit a spec in three ways that must not affect the declarations: key order, neutral fields and references."""
     inputs = driver.inputs(spec)
     problems = []
     if _declarations(driver, _reverse_keys(spec)) != _declarations(driver, spec):
         problems.append("depends on the order of keys in the spec")
+    # A neutral field, such as an image's `cache`, is excluded from the execution key.
     for name in driver.neutral_fields:
         can_omit = name in spec and name not in driver.schema().get("required", ())
         without_field = {key: value for key, value in spec.items() if key != name}
         if can_omit and driver.inputs(without_field) != inputs:
             problems.append(f"has inputs that depend on neutral field {name}, which must not affect the execution key")
+    # nyl also calls the driver before it has replaced references such as `fromUnit` with their values.
     for pointer in driver.reference_fields:
         if not _has(spec, pointer):
             continue
@@ -150,6 +160,7 @@ def _with_references(value: Any) -> Any:
 
 
 def _declarations(driver: Driver, spec: Mapping[str, Any]) -> tuple[object, ...]:
+    """Return the driver's declarations in a form that can be compared regardless of order."""
     inputs = driver.inputs(spec)
     unordered_inputs = frozenset(inputs.sources), frozenset(inputs.files), inputs.fingerprint, inputs.private
     return frozenset(driver.capabilities(spec)), driver.recovery(spec), unordered_inputs

@@ -1,4 +1,15 @@
-"""The conformance harness: run driver operations in isolation, inject faults and detect unsupervised activity."""
+"""Run a driver's operations in isolation, so that the conformance checks can observe how it behaves.
+
+For example, a driver must not report success if the second tool that its `execute` starts is killed:
+
+    with Trial(checkout).copied() as trial:
+        trace = trial.with_mishap(lambda context: driver.execute(unit, context), ToolFault.KILLED, at=2)
+    assert not isinstance(trace.answer, Succeeded)
+
+A tool is a program that the driver starts with `context.run`, and a "mishap" is a `ToolFault` injected into that call.
+`trial_steps` lists the operations to test. `Trial.run` runs an operation without a fault, and reports if the driver
+starts a process or prints without using its context.
+"""
 
 import contextlib
 import io
@@ -66,9 +77,11 @@ class TrialContext(UnitContext):
 
     mishap: ToolFault | None = None
     at: int = 0
-    """The number of the call that fails, starting at 1."""
+    """The number of the tool call that gets the fault, starting at 1."""
     started: list[tuple[str, ...]] = field(default_factory=list)
+    """The command line of each tool call so far."""
     shown: list[str] = field(default_factory=list)
+    """The lines of output that a user would have seen. `UnitContext` passes each line to `sink`."""
     _fault_time: float | None = None
 
     def __post_init__(self) -> None:
@@ -99,10 +112,12 @@ class TrialContext(UnitContext):
         return result
 
     def _inject_fault(self) -> Sequence[str]:
+        """Set up the timeout or cancellation, and return the command to run instead of the driver's tool."""
         assert self.mishap is not None
         if self.mishap is ToolFault.OVERRUN:
             self.deadline = time.monotonic()
         if self.mishap is ToolFault.CANCELLED:
+            # The hanging command prints a line, so the cancellation arrives while it is running.
             self.sink = self._cancel_on_output
         return _FAULTY_COMMANDS[self.mishap]
 
@@ -115,9 +130,10 @@ class FaultTrace(Struct, frozen=True):
     """A driver's response to an injected fault."""
 
     answer: object
+    """The operation's outcome, or None if it raised `error`."""
     error: Exception | None
     tool: tuple[str, ...] | None
-    """The faulty command, or None if the driver made fewer tool calls."""
+    """The command that was replaced with the fault, or None if the operation ended before that tool call."""
     seconds: float
     """The time from the fault until the driver returned."""
 
@@ -127,33 +143,36 @@ class TrialStep(Struct, frozen=True):
 
     name: str
     ask: Callable[[TrialContext], object]
+    """Calls the driver's method and returns its outcome."""
     claims: tuple[type, ...]
-    """The outcomes that it must not return after a tool was interrupted."""
+    """The outcome types that assert a definite result, such as `Succeeded`. They are suspect after a fault."""
     executed: bool = True
-    """Whether the unit must be executed first."""
+    """Whether the operation needs a unit that was already executed, as `verify` does."""
     has_effects: bool = False
 
 
 class Trial(Struct, frozen=True):
-    """A test environment. Each call gets a new temporary directory and, unless `shared` is set, an empty cache."""
+    """The files and variables with which operations are tested. Each operation gets a new temporary directory."""
 
     checkout: Path
     checkouts: Mapping[str, Path] = {}
+    """The checkout for each spec field that refers to files, by the field's JSON Pointer."""
     variables: Mapping[str, str] = {}
     """Environment variables in addition to PATH, HOME and LANG."""
     secrets: Mapping[str, str] = {}
-    """Secret environment variables. The driver receives them under the same keys."""
+    """Values to mask. The driver receives them both as environment variables and in `context.secrets`."""
     shared: Path | None = None
+    """The directory for `context.cache`. By default, each operation starts with an empty cache."""
 
     def run(
         self, act: Callable[[TrialContext], _Outcome], approved_digest: str | None = None
     ) -> tuple[_Outcome, list[str]]:
-        """Return an operation's result, with its warnings and unsupervised activity."""
+        """Run the operation `act`. Return its outcome, and a list of its warnings and unsupervised activity."""
         with private_folder() as temporary, monitor_activity() as monitor:
             context = self._context(temporary)
             context.approved_digest = approved_digest
             outcome = act(context)
-        # Drivers may report attestations that a unit does not declare.
+        # A driver may report an attestation that the unit does not declare, so that warning is not a problem.
         warnings = (warning.message for warning in context.warnings if warning.code is not Code.ATTESTATION_IGNORED)
         return outcome, [*warnings, *monitor.problems()]
 
@@ -179,7 +198,10 @@ class Trial(Struct, frozen=True):
     def cancelled(
         self, act: Callable[[TrialContext], object], outcomes: tuple[type, ...], during: str = ""
     ) -> list[str]:
-        """Check that an operation returns one of `outcomes` if the run is already cancelled."""
+        """Run an operation in a run that is already cancelled. Report a problem unless it returns one of `outcomes`.
+
+        `during` is inserted into the problem's text after "when its run is cancelled".
+        """
         when = f"when its run is cancelled{during}"
 
         def cancel_and_act(context: TrialContext) -> object:
@@ -239,7 +261,7 @@ def trial_steps(driver: Driver, unit: ResolvedUnit, receipt: ReceiptFacts) -> It
 
 
 class ActivityMonitor:
-    """Records processes and output that bypass `context.run`."""
+    """Records unsupervised activity: processes and output that bypass `context.run`."""
 
     def __init__(self) -> None:
         self.started: list[str] = []
@@ -254,11 +276,12 @@ class ActivityMonitor:
 
 
 _monitors: list[ActivityMonitor] = []
+"""The active monitors, innermost last."""
 
 
 @contextlib.contextmanager
 def monitor_activity() -> Iterator[ActivityMonitor]:
-    """Monitor all threads of this process."""
+    """Record the processes that any thread starts and the text that it prints, until the block ends."""
     _install_audit_hook()
     monitor = ActivityMonitor()
     _monitors.append(monitor)

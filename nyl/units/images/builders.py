@@ -1,8 +1,16 @@
-"""Stage a build context and build an image from it, with buildah or `docker buildx build`.
+"""Build an image and push it, with buildah or `docker buildx build`.
 
-A staged context has exactly the files in the execution key and the directories that are not ignored, with modes
-independent of the umask. buildah needs no daemon, and its own configuration selects storage and isolation. buildx uses
-the builder instance that the user selected.
+A caller takes two steps:
+
+1. `stage` copies the build contexts and the Dockerfile to a temporary directory. The copy has exactly the files in the
+   execution key and the directories that are not ignored, with modes that do not depend on the umask.
+2. `Buildah.push` or `Buildx.push` builds the `ImageBuildJob` for that copy, and pushes the image.
+
+buildah needs no daemon, and its own configuration selects storage and isolation. buildx uses the builder instance that
+the user selected. A build or push is safe to repeat, so every failure is retryable.
+
+`job.context` and parameters named `context` are the unit's `ExecutionContext`. `spec.context` and `staged.context` are
+the Docker build context.
 """
 
 import json
@@ -47,8 +55,9 @@ _BUILDX_FIXES = {
     r"unsupported frontend capability \S+\.contexts": "for `spec.contexts`, upgrade to Docker 23 or start the "
     "Dockerfile with `# syntax=docker/dockerfile:1`",
 }
+"""Patterns of buildx errors, and the advice to append to each."""
 _PULL_FAILED = re.compile(r"> \[[^]]*internal\] load metadata for (\S+):$")
-"""The heading of a failed step that looked up a base image."""
+"""Matches the heading of a failed base image lookup, such as `> [internal] load metadata for example.com/base:1:`."""
 
 
 class StagingFailed(Exception):
@@ -76,16 +85,20 @@ class ImageBuildJob(Struct, frozen=True):
     login_file: Path | None
     """A credentials file named config.json, or None to use the user's credentials."""
     known: str | None
-    """The digest under the execution key's tag, if that tag exists."""
+    """The digest of a complete image that was pushed earlier for the same execution key, if any."""
     secret_files: Mapping[str, Path] = {}
+    """The file for each ID in `RUN --mount=type=secret,id=ID`."""
     epoch: int = 0
     """The date of the image and its files, in seconds since the epoch. buildx uses it only if `wants_epoch`."""
     is_forced: bool = False
-    """Whether an operator requested a new build, which cached steps or base images would defeat."""
+    """Whether an operator requested a new build with `--reapply`. The builder must then bypass its cache."""
 
     @property
     def wants_epoch(self) -> bool:
-        """Whether the unit or its Dockerfile requests a date. A new date invalidates BuildKit's cache at `WORKDIR`."""
+        """Whether the unit sets SOURCE_DATE_EPOCH or its Dockerfile declares it.
+
+        buildx gets a date only on request, because each new date makes BuildKit repeat the steps after `WORKDIR`.
+        """
         build_args = self.spec.build_args or {}
         is_set = build_args.get(EPOCH_VARIABLE) or self.context.variables.get(EPOCH_VARIABLE)
         return bool(is_set) or EPOCH_VARIABLE in _declared_arguments(self.staged.dockerfile)
@@ -94,6 +107,7 @@ class ImageBuildJob(Struct, frozen=True):
     def argument_options(self) -> list[str]:
         """The options for build arguments, which both builders accept."""
         arguments = dict(self.spec.build_args or {})
+        # NYL_BUILD_COMMIT is the commit of the build context, which can be in another repository.
         commits = self.context.commits if isinstance(self.context, UnitContext) else {}
         commit = commits.get(self.spec.context.pointer, self.context.revision)
         # buildah warns about an argument that the Dockerfile does not declare.
@@ -120,6 +134,7 @@ class PushedImage(Struct, frozen=True):
 
     digest: str
     versions: Mapping[str, str]
+    """The builder's version, such as `{"buildx": "v0.19.0"}`."""
 
 
 class Builder(Protocol):
@@ -130,6 +145,8 @@ class Builder(Protocol):
 
 
 class _BuildError(Exception):
+    """Ends a buildah build with `outcome`."""
+
     def __init__(self, outcome: Failed | Uncertain) -> None:
         super().__init__()
         self.outcome = outcome
@@ -154,7 +171,10 @@ def stage(spec: ImageSpec, context: ExecutionContext) -> Staged:
 
 
 def missing_ignore_file(spec: ImageSpec, context: ExecutionContext) -> str | None:
-    """Return the path of the ignore file that a Dockerfile in a subdirectory of its context lacks, if any."""
+    """Suggest an ignore file for a Dockerfile in a subdirectory of its build context, unless it already has one.
+
+    Without `services/api/Dockerfile.dockerignore`, an edit to another service would also rebuild the API's image.
+    """
     dockerfile = _locate(spec.context, spec.dockerfile_path, context)
     build_context = _locate(spec.context, spec.context.path, context)
     if build_context not in dockerfile.parent.parents:
@@ -165,7 +185,7 @@ def missing_ignore_file(spec: ImageSpec, context: ExecutionContext) -> str | Non
 
 
 def _locate(source: SourceField, path: str, context: ExecutionContext) -> Path:
-    """Resolve `..` lexically, because a private checkout may lack the intermediate directories."""
+    """Return a path in the checkout. `a/../b` becomes `b`, because the checkout has only inputs and may lack `a`."""
     return Path(os.path.normpath(context.located(path, source.pointer)))
 
 
@@ -177,7 +197,7 @@ def _read_rules(files: Iterable[Path]) -> IgnoreRules:
 
 
 def _committed_directories(source: SourceField, context: ExecutionContext, rules: IgnoreRules) -> set[str]:
-    """Return a build context's directories. The checkout lacks those whose files are all ignored."""
+    """List a build context's directories from its commit, as the checkout lacks those whose files are all ignored."""
     if not isinstance(context, UnitContext) or source.pointer not in context.listings:
         return set()
     parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts
@@ -194,13 +214,14 @@ def _copy_tree(source: Path, target: Path, ignores: Callable[[str], bool], commi
     checked_out = list(_list_files(source))
     files = [path for path in checked_out if not ignores(path)]
     directories = {path for path in committed_directories | _parent_directories(checked_out) if not ignores(path)}
+    # An ignored directory is needed too if a `!` pattern includes something in it.
     directories |= _parent_directories([*files, *directories])
     for path in ("", *sorted(directories)):
         # On a case-insensitive file system, two committed names can be one directory.
         (target / path).mkdir(exist_ok=True)
         (target / path).chmod(0o755)
-    # BuildKit reuses a file from an earlier context if its path, size and time are equal. The file system's clock is
-    # too coarse to distinguish the contexts of units that run in parallel.
+    # BuildKit reuses a file from an earlier build if its path, size and modification time are equal. Set a precise
+    # time, because the file system's clock could give the same time to different files of units that run in parallel.
     now = time.time_ns()
     for path in files:
         _stage_file(f"{source}/{path}", f"{target}/{path}", now)
@@ -216,7 +237,7 @@ def _list_files(directory: Path, prefix: str = "") -> Iterator[str]:
 
 
 def _stage_file(file: str, target: str, time_ns: int) -> None:
-    """Link a file if it has the right mode, or else copy it. Creating `Path` objects would take longer than linking."""
+    """Hard-link a file if it has the right mode, or else copy it. Paths are strings because `Path` is slow here."""
     current = os.lstat(file).st_mode
     if stat.S_ISLNK(current):
         Path(target).symlink_to(Path(file).readlink())
@@ -289,7 +310,7 @@ class Buildah:
         return image
 
     def _existing_digest(self, job: ImageBuildJob, image_ids: list[str]) -> str | None:
-        """Return the known digest if it refers to the images that were built."""
+        """Return the digest `job.known` if this build reproduced that image, so that no push is needed."""
         existing = job.registry.manifest(job.known) if job.known else None
         if existing is None:
             return None
@@ -297,6 +318,7 @@ class Buildah:
         needs_index = len(image_ids) != 1
         if has_index != needs_index:
             return None
+        # An image's ID is the digest of its configuration.
         existing_ids = sorted(image.config for image in job.registry.images(existing))
         return existing.digest if existing_ids == sorted(image_ids) else None
 
@@ -338,7 +360,7 @@ def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Pat
 
 
 def read_digest(path: Path) -> str | None:
-    """Read the digest that a tool wrote to a file, if any."""
+    """Read a file that contains only a digest, such as buildah's `--iidfile`. Return None if it is missing or empty."""
     try:
         return path.read_text(encoding="ascii").strip() or None
     except (OSError, ValueError):
@@ -365,7 +387,8 @@ def _buildah_push_options(job: ImageBuildJob) -> list[str]:
 def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
     """Yield a local image name per platform, and remove the names on exit.
 
-    Identical builds share one image in buildah's storage, so it may be deleted only when its last name is removed.
+    Identical builds share one image in buildah's storage. Removing a name instead of the ID deletes the image only if
+    no other build still has a name for it.
     """
     names = {f"localhost/nyl/build:{secrets.token_hex(8)}": platform for platform in job.spec.platforms or (None,)}
     try:
@@ -468,6 +491,7 @@ def _warn_if_cache_is_ignored(job: ImageBuildJob) -> None:
     """buildx silently skips a GitHub Actions cache for which it has no token or URL."""
     variables = job.context.variables
     for cache in (*job.spec.cache_from, *job.spec.cache_to):
+        # For example, `type=gha,scope=web`.
         options = {name.lower(): value for name, _, value in (part.partition("=") for part in cache.split(","))}
         has_token = options.get("token") or variables.get("ACTIONS_RUNTIME_TOKEN")
         url_option = options.get("url") or options.get("url_v2")
@@ -494,7 +518,7 @@ def _build_with_buildx(job: ImageBuildJob) -> Failed | Uncertain | None:
 
 
 def _build_with_newest_bases(job: ImageBuildJob) -> ToolResult:
-    """Pull the base images. `--pull` fails for an image that exists only in the engine, so then build without it."""
+    """Build with `--pull`. If a base image cannot be pulled, it may exist only locally, so retry without `--pull`."""
     pulled = _run_buildx(job, "--pull")
     unpulled = [match[1] for line in pulled.last_lines if (match := _PULL_FAILED.search(line))]
     if not unpulled or pulled.exit_code == 0 or pulled.cancelled or pulled.timed_out:
@@ -522,7 +546,7 @@ def _metadata_file(job: ImageBuildJob) -> Path:
 
 
 def _login_variables(job: ImageBuildJob) -> Mapping[str, str]:
-    """Point docker at the unit's credentials while keeping the user's plugins and builders."""
+    """Make the login file's directory Docker's configuration, and link the user's plugins and builders into it."""
     if job.login_file is None:
         return {}
     variables = job.context.variables
@@ -556,9 +580,9 @@ def _declared_arguments(dockerfile: Path) -> set[str]:
 
 
 def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
-    """Return the outcome of an unsuccessful builder command, or None. Building and pushing is always retryable.
+    """Return the outcome for the builder command `what`, or None if it succeeded.
 
-    `started` is whether the image may have been pushed once the command has run.
+    Pass `started=True` if the registry may already have changed when the command fails.
     """
     reason = interruption_reason(what, result, unit.timeout)
     if reason is not None:

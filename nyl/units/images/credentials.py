@@ -1,4 +1,15 @@
-"""Registry credentials, from a unit's secrets or from the files that `docker login` and similar tools write."""
+"""Find the credentials for a container registry.
+
+If a unit sets `spec.registryAuth`, `named_credentials` reads the secrets that it lists, and `login_file` writes them to
+a file for the image builder. Otherwise, `own_credentials` finds the user's credentials in the auth files that
+`docker login` and `buildah login` write:
+
+    {
+      "auths": {"registry.example.com": {"auth": "<Base64 of username:password>"}},
+      "credHelpers": {"gcr.io": "gcloud"},    run docker-credential-gcloud for this registry
+      "credsStore": "desktop"                 run docker-credential-desktop for any registry
+    }
+"""
 
 import base64
 import binascii
@@ -14,11 +25,12 @@ from nyl.units.driver import ExecutionContext
 from nyl.units.images.spec import BUILDAH, Login, login_keys
 
 _TOKEN_USER = "<token>"
+"""The username with which a credential helper marks its secret as an identity token."""
 _CREDENTIAL_SETTINGS = ("auths", "credHelpers", "credsStore")
 
 
 class CredentialsUnfit(Exception):
-    """Registry credentials are malformed."""
+    """A secret in `spec.registryAuth` is not a valid username or password."""
 
 
 @dataclass(frozen=True)
@@ -28,6 +40,7 @@ class Credentials:
     username: str = field(repr=False)
     password: str = field(repr=False)
     identity_token: str = field(default="", repr=False)
+    """An OAuth refresh token, which is used instead of the password."""
 
     @property
     def encoded(self) -> str:
@@ -51,9 +64,10 @@ def named_credentials(logins: Mapping[str, Login], context: ExecutionContext) ->
 
 
 def login_file(folder: Path, credentials: Mapping[str, Credentials], user_config: Path | None = None) -> Path:
-    """Write a private auth file for the builder. It keeps all settings of `user_config` except for credentials."""
+    """Write a private auth file with these credentials, and with the other settings of the file `user_config`."""
     auths = {}
     for host, login in credentials.items():
+        # The two most common spellings, such as `registry.example.com` and `https://registry.example.com`.
         for key in login_keys(host)[:2]:
             auths[key] = {"auth": login.encoded}
     settings = _read_auth_file(user_config) if user_config else {}
@@ -64,7 +78,8 @@ def login_file(folder: Path, credentials: Mapping[str, Credentials], user_config
 
 
 def own_credentials(host: str, context: ExecutionContext, path: str = "", tool: str = BUILDAH) -> Credentials | None:
-    """Look up repository `path` of a registry in auth files and credential helpers, in the builder's order."""
+    """Return the user's credentials for the repository `host/path`, searching in the order of the builder `tool`."""
+    # For `example.com/team/web`, an entry can also be stored under that name or under `example.com/team`.
     name = PurePosixPath(host, path)
     namespaces = [str(namespace) for namespace in (name, *name.parents) if len(namespace.parts) > 1]
     host_keys = login_keys(host)
@@ -105,7 +120,7 @@ def docker_directory(variables: Mapping[str, str]) -> Path:
 
 
 def _auth_files(variables: Mapping[str, str], tool: str) -> list[Path]:
-    """Return the builder's auth files, followed by the other builder's."""
+    """Return the auth files of both buildah and Docker, starting with those that `tool` reads."""
     home = Path(variables.get("HOME", "/"))
     runtime = variables.get("XDG_RUNTIME_DIR")
     docker = docker_directory(variables) / "config.json"
@@ -121,6 +136,7 @@ def _auth_files(variables: Mapping[str, str], tool: str) -> list[Path]:
 
 
 def _read_auth_file(path: Path) -> Mapping[str, Any]:
+    """Return a file's settings, or none if it is unreadable. Drop `auths` and `credHelpers` unless they are objects."""
     try:
         content = json.loads(path.read_bytes())
     except (OSError, ValueError):

@@ -1,4 +1,16 @@
-"""Build, push, tag and verify a unit's image."""
+"""Execute and verify an OciImage unit: reuse or build its image, and set its tags.
+
+A unit with `tags: [1.0-dev]` in the environment `dev` gives its image four kinds of tags:
+
+    key tag           nyl-<16 hex digits>    From the execution key. A later run finds the image and skips the build.
+    shared key tag    nyl-<16 hex digits>    The same, but with `dev` left out of the tags. `prod` finds the image by
+                                             it, although its `tags: [1.0-prod]` give it another execution key.
+    digest tag        nyl-sha256-<digest>    Never moves, so garbage collection keeps an image that loses other tags.
+    spec tag          1.0-dev                From `spec.tags`.
+
+`publish_image` looks up the unit's earlier images, reuses one of them or builds, and then sets the digest tags, the key
+tags and the spec tags, in that order. `verify_image` checks later that the image still exists.
+"""
 
 import platform
 import re
@@ -50,7 +62,7 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686"
 
 
 class TagAction(StrEnum):
-    """The action to take for a tag."""
+    """Whether to set a spec tag, keep it because it is already right, or fail because it belongs to another image."""
 
     SET = "set"
     KEEP = "keep"
@@ -60,6 +72,7 @@ class TagAction(StrEnum):
 class _Access(Struct, frozen=True):
     registry: Registry
     login_file: Path | None
+    """The builder's auth file, if the unit sets `spec.registryAuth`."""
 
 
 class _StoredImages(Struct, frozen=True):
@@ -70,11 +83,11 @@ class _StoredImages(Struct, frozen=True):
     """Another environment may have built this image."""
     from_receipt: ImageManifest | None
     intact: tuple[ImageManifest, ...]
-    """Those of the three that have all their platforms."""
+    """The images above, except for an index that lists a deleted image."""
 
 
 class _TagConflict(Exception):
-    """A tag points to another image and may not be moved."""
+    """A spec tag cannot be set, because it belongs to another image or the registry rejects the change."""
 
 
 class _Interrupted(Exception):
@@ -99,6 +112,7 @@ def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     except InvalidEpoch as error:
         return Failed(FailureCategory.START, retryable=True, message=str(error), started=False)
     except (StagingFailed, IgnoreFileInvalid, NylError, OSError) as error:
+        # Only an OSError can also occur after the build has started.
         started = started and isinstance(error, OSError)
         message = f"the build context could not be prepared: {error}"
         return Failed(FailureCategory.START, retryable=True, message=message, started=started)
@@ -130,14 +144,19 @@ def key_tag(execution_key: str) -> str:
 
 
 def shared_key_tag(unit: ResolvedUnit, context: ExecutionContext) -> str | None:
-    """Return the key tag for all environments whose inputs differ only by their name in `spec.tags`, if it has one."""
+    """Return the key tag that the unit would have if `spec.tags` had a placeholder for the environment's name.
+
+    Return None if no tag contains that name, or if the image must not be shared with other environments.
+    """
     if not isinstance(context, UnitContext) or context.key_with is None:
         return None
     spec = image_spec(unit.spec)
-    # A cleanup of previews' images must not delete a deployed one, and secrets can differ between environments.
+    # A preview does not share its image, because a cleanup of preview images could then delete a deployed image.
+    # Build secrets can differ between environments, although they are not part of the execution key.
     if context.is_preview or spec.build_secrets:
         return None
-    # `latest` does not contain the name `test`. The placeholder cannot occur in a real tag.
+    # Match whole words: the environment `test` occurs in `1.0-test`, but not in `latest`. A real tag cannot contain
+    # braces, so it never equals a tag with the placeholder.
     name = re.compile(rf"(?<![a-z]){re.escape(unit.environment)}(?![a-z])", re.IGNORECASE)
     tags = [name.sub("{environment}", tag) for tag in spec.tags]
     if tags == list(spec.tags):
@@ -151,9 +170,11 @@ def digest_tag(digest: str) -> str:
 
 
 def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bool) -> TagAction:
-    """Decide whether to point a tag at `digest`. `named` is its current digest; `own` are the unit's digests.
+    """Decide whether to point a spec tag at the image `digest`.
 
-    Dependent units read digests, so leaving a foreign tag in place cannot give them the wrong image.
+    `named` is the digest that the tag points to now, or None for a new tag. A tag may be moved from one of the unit's
+    `own` earlier images, or from any image if `move` (`spec.moveTags`) is set. Not moving a tag cannot give a consumer
+    the wrong image, because consumers read the digest.
     """
     if named == digest:
         return TagAction.KEEP
@@ -163,7 +184,10 @@ def tag_action(digest: str, named: str | None, own: Collection[str], *, move: bo
 
 
 def shared_tags(spec: ImageSpec, other: Mapping[str, Any] | None) -> tuple[str, ...]:
-    """Return a preview's tags that the `other` preview's spec has too. Without that spec, any tag may be shared."""
+    """Return the spec tags that every preview would set, such as `latest`. They are unrelated to the shared key tag.
+
+    `other` is the unit's spec, rendered for a preview with another name. If it is None, assume that all tags collide.
+    """
     if other is None:
         return tuple(spec.tags)
     if other.get("repository") != spec.repository:
@@ -221,6 +245,7 @@ def _reusable_image(stored: _StoredImages, spec: ImageSpec, registry: Registry) 
 
 
 def _skipped_tags(spec: ImageSpec, context: ExecutionContext) -> tuple[str, ...]:
+    """Return the spec tags that a preview must not set."""
     if spec.tags and isinstance(context, UnitContext) and context.is_preview:
         return shared_tags(spec, context.other_preview_spec())
     return ()
@@ -235,10 +260,11 @@ def _build(
     *,
     is_forced: bool,
 ) -> PushedImage | Failed | Uncertain:
-    """Build and push. A rebuild gets a unique tag, because the key tag may be immutable or its image's only tag."""
+    """Build the image and push it under the key tag or, if that tag exists, under a unique one."""
     tag = key_tag(context.execution_key)
     earlier_digest = None
     if by_key_tag:
+        # A push to the key tag would fail if tags are immutable, and could take the earlier image's only tag.
         tag += f"-{secrets.token_hex(4)}"
         if _is_intact(by_key_tag, access.registry):
             earlier_digest = by_key_tag.digest
@@ -278,6 +304,7 @@ def _is_rebuild_forced(receipt: ReceiptFacts, tag: str, *, has_image: bool) -> b
         return receipt.drifted  # there is no image to repair
     if not has_image:
         return False  # a repair may reuse an image
+    # The retry of a failed --reapply does not set `drifted`. Recognize it by the key tag in the receipt.
     return receipt.drifted or tag in receipt.artifacts[ARTIFACT].get("tags", ())
 
 
@@ -286,10 +313,14 @@ def _is_intact(manifest: ImageManifest, registry: Registry) -> bool:
 
 
 def _matches_platform(manifest: ImageManifest, spec: ImageSpec, registry: Registry) -> bool:
-    """Without `spec.platforms`, machines with different architectures share an execution key."""
+    """Return whether a stored image was built for the platform that the unit would build for now.
+
+    Without `spec.platforms`, an amd64 and an arm64 machine compute the same execution key, but build different images.
+    """
     architecture = _ARCHITECTURES.get(platform.machine(), platform.machine())
     if spec.platforms:
         return True
+    # A platform has the form `linux/arm64` or `linux/arm64/v8`.
     return any(image.platform.split("/")[1] == architecture for image in registry.images(manifest))
 
 
@@ -314,6 +345,7 @@ def _protect_replaced_image(manifest: ImageManifest, registry: Registry, context
     try:
         _set_digest_tags(manifest, registry)
     except TagRefused as error:
+        # The earlier image may be corrupt. Failing here would prevent the unit from replacing it.
         context.warn(
             f"The previous image {registry.repository.name}@{manifest.digest} has no permanent tag: {error}.",
             "if the image is still deployed, tag it before the registry's next garbage collection",
@@ -329,7 +361,7 @@ def _set_key_tags(
     *,
     is_reused: bool,
 ) -> None:
-    """Set the tags by which later executions find the image. A first build was already pushed with the unit's own."""
+    """Point the key tag and the shared key tag at the image. A first build already got its key tag from the push."""
     own_tag = key_tag(context.execution_key)
     if stored.by_key_tag and stored.by_key_tag != manifest:
         _move_key_tag(own_tag, manifest, registry, context)
@@ -338,7 +370,7 @@ def _set_key_tags(
     shared_tag = shared_key_tag(unit, context)
     if shared_tag is None or stored.by_shared_key_tag == manifest:
         return
-    # Another environment may have set the tag during the build.
+    # Read the tag again, because another environment may have created it during the build. In that case, keep it.
     if registry.manifest(shared_tag) is None:
         _create_nyl_tag(shared_tag, manifest, registry)
     elif stored.by_shared_key_tag and not is_reused:  # this build replaces the shared image
@@ -366,7 +398,8 @@ def _set_spec_tags(
 ) -> None:
     own_digests = {image.digest for image in (stored.by_key_tag, stored.by_shared_key_tag) if image}
     own_digests.update(_receipt_digests(context.receipt)[:1])  # the receipt's image, without its platforms
-    # Check all tags first. A failure records no tags, so one that it had set would conflict in the next commit.
+    # Check every tag for a conflict before setting any. A failed execution writes no receipt, so the next commit's
+    # execution would treat a tag that was already set as another image's.
     outdated = [
         tag
         for tag in spec.tags
@@ -401,7 +434,10 @@ def _needs_update(
 
 
 def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:
-    """Return whether a tag that the unit set points to an image that nyl built, as after another environment's run."""
+    """Return whether the unit has set `tag` before, and nyl built the image `target` that the tag points to now.
+
+    For example, `dev` sets `latest`, and `prod` then moves it to its own image. `dev` may move it again.
+    """
     if tag not in recorded_tags(receipt.artifacts.get(ARTIFACT, {}), registry.repository.name):
         return False
     return registry.manifest(digest_tag(target)) is not None
@@ -423,6 +459,7 @@ def _set_spec_tag(tag: str, manifest: ImageManifest, unit: ResolvedUnit, registr
 
 
 def _warn_if_untagged(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts, registry: Registry) -> None:
+    """Warn if neither the digest tag nor any tag in the receipt still points to the receipt's image."""
     artifact = receipt.artifacts[ARTIFACT]
     digest = artifact["digest"]
     images = (registry.manifest(tag) for tag in (digest_tag(digest), *artifact.get("tags", ())))
@@ -492,6 +529,7 @@ def _artifact(
     spec: ImageSpec, manifest: ImageManifest, registry: Registry, tag: str, skipped: Collection[str]
 ) -> dict[str, object]:
     images = registry.images(manifest)
+    # Consumers select a tag by its index in this list, so the digest tag takes the position of each skipped tag.
     spec_tags = [digest_tag(manifest.digest) if name in skipped else name for name in spec.tags]
     return {
         "apiVersion": API_VERSION,
@@ -506,7 +544,7 @@ def _artifact(
 
 
 def _receipt_digests(receipt: ReceiptFacts) -> tuple[str, ...]:
-    """Return the receipt's top-level digest, followed by those of its platforms."""
+    """Return the digest of the receipt's image, followed by those of its platforms. Empty if it has no image."""
     artifact = receipt.artifacts.get(ARTIFACT)
     if not isinstance(artifact, Mapping) or "digest" not in artifact:
         return ()

@@ -1,4 +1,15 @@
-"""Send authenticated HTTP requests to a registry, with the TLS settings of the builder's configuration."""
+"""Send authenticated HTTP requests to a container registry.
+
+The builder (buildah or Docker) pushes an image, but nyl reads manifests and sets tags itself. To connect wherever the
+builder can, `tls_settings` reads the builder's configuration, and the caller passes the result to a `Transport`.
+
+A request passes through these methods:
+
+    request               on HTTP 401, authenticates and sends the request again
+    _send                 follows redirects
+    _send_with_retries    retries after HTTP 408, 429 and 5xx
+    _send_once            selects the proxy and TLS options; urllib3 retries failed connections (`_RECONNECTS`)
+"""
 
 import json
 import select
@@ -50,6 +61,7 @@ class TlsSettings(Struct, frozen=True):
 
     ca_bundle: str | None = None
     client_certificate: tuple[str, str] | None = None
+    """The paths of the certificate and its key."""
     is_insecure: bool = False
 
 
@@ -94,8 +106,10 @@ class Transport:
         self._session.verify = self._options.tls.ca_bundle or variables.get("SSL_CERT_FILE") or True
         self._is_insecure = self._options.tls.is_insecure or repository.is_loopback
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
+        # urllib3 counts TLS errors as `other`.
         retries = _RECONNECTS.new(other=0) if self._is_insecure else _RECONNECTS
-        # As in the builders, `certs.d` adds to the system's authorities.
+        # As in the builders, certificates in `certs.d` are trusted in addition to the system's authorities.
+        # With SSL_CERT_FILE, only the bundle from `_write_bundle` is trusted.
         adapter = SystemTrustAdapter(retries, always_trusts_system=not variables.get("SSL_CERT_FILE"))
         for scheme in ("http://", "https://"):
             self._session.mount(scheme, adapter)
@@ -106,8 +120,7 @@ class Transport:
     def request(self, method: str, url: str, **options: Any) -> "Response":
         """Send a request, authenticating if the registry itself challenges it. Raises RegistryError."""
         response = self._send(method, url, auth=self._auth, **options)
-        # A challenge from another origin is not answered, because it could name any token service as the recipient of
-        # the credentials.
+        # After a redirect to another origin, ignore a 401. Its challenge could direct the credentials to any server.
         if response.status_code != 401 or not self._same_origin(url, response.url):
             return response
         auth = self._authenticate(response.headers.get("WWW-Authenticate", ""))
@@ -143,6 +156,7 @@ class Transport:
         return None
 
     def _token(self, challenge: Mapping[str, str]) -> str:
+        """Request a bearer token from the service whose URL is the challenge's `realm`."""
         realm = self._require_tls(challenge.get("realm") or "")
         actions = "pull" if self._options.read_only else "pull,push"
         query = {"scope": f"repository:{self._repository.path}:{actions}"}
@@ -170,7 +184,7 @@ class Transport:
             ) from None
 
     def _require_tls(self, url: str) -> str:
-        """Return a URL supplied by the registry. Raises RegistryError if it needs HTTPS but lacks it."""
+        """Return a URL that the registry supplied. Reject plain HTTP, except on loopback or an insecure registry."""
         try:
             parts = urlsplit(url)
         except ValueError as error:
@@ -187,7 +201,7 @@ class Transport:
         return not self._session.should_strip_auth(self.with_scheme(url), other)  # type: ignore[no-untyped-call]
 
     def with_scheme(self, url: str) -> str:
-        """Return a URL with the scheme that the registry accepts."""
+        """Change a URL of the registry to `http:` if the registry has turned out not to support TLS."""
         parts = urlsplit(url)
         return parts._replace(scheme="http").geturl() if self._uses_plain_http and parts.netloc == self._host else url
 
@@ -212,6 +226,7 @@ class Transport:
         retry_after = 0.0
 
         def pause(seconds: float) -> None:
+            """Sleep for the backoff or the last response's Retry-After, but wake up if the unit must stop."""
             events = select.poll()
             if stop is not None:
                 events.register(stop.token.requested, select.POLLIN)
@@ -266,7 +281,10 @@ class Transport:
 
 
 def tls_settings(repository: ImageRepository, tool: str, context: ExecutionContext) -> TlsSettings:
-    """Read `certs.d` and the list of insecure registries. Raises OSError for an unreadable certificate."""
+    """Read the TLS settings of the builder `tool` for a registry. Raises OSError for an unreadable certificate.
+
+    In `certs.d/<host>`, `*.crt` files are certificate authorities, and `*.cert` and `*.key` a client certificate.
+    """
     home = Path(context.variables.get("HOME", "/"))
     if tool == BUILDAH:
         user = home / ".config/containers"
@@ -351,12 +369,14 @@ def _registry_files(override: str | None, user: Path, system: Path) -> Iterator[
 
 
 def _is_insecure_for_buildah(repository: ImageRepository, files: Iterator[Path]) -> bool:
+    """Return the `insecure` flag of the `[[registry]]` entry with the longest prefix that matches the repository."""
     insecure_by_prefix: dict[str, bool] = {}
     for file in files:
         with suppress(*_INVALID_CONFIGURATION):
             for entry in tomllib.loads(file.read_text("utf-8"))["registry"]:
                 prefix = entry.get("prefix") or entry["location"]  # such as `example.com/team` or `*.example.com`
                 if f"{repository.name}/".startswith(f"{prefix}/") or fnmatchcase(repository.host, prefix):
+                    # If `location` maps the prefix to another registry, the flag describes that registry.
                     is_remapped = entry.get("location") not in (None, "", prefix)
                     insecure_by_prefix[prefix] = entry.get("insecure") is True and not is_remapped
     if not insecure_by_prefix:
@@ -365,6 +385,7 @@ def _is_insecure_for_buildah(repository: ImageRepository, files: Iterator[Path])
 
 
 def _is_insecure_for_docker(repository: ImageRepository, file: Path) -> bool:
+    """Return whether daemon.json lists the registry as insecure, by name or in a network such as `10.0.0.0/8`."""
     with suppress(*_INVALID_CONFIGURATION):
         names = [name.rpartition("://")[2] for name in json.loads(file.read_bytes())["insecure-registries"]]
         if repository.host in names:
@@ -375,7 +396,10 @@ def _is_insecure_for_docker(repository: ImageRepository, file: Path) -> bool:
 
 
 def _write_bundle(authorities: list[Path], context: ExecutionContext) -> str | None:
-    """Like the builders, keep trusting public authorities with SSL_CERT_FILE, and ignore that file if it is missing."""
+    """Write a bundle that adds `authorities` and SSL_CERT_FILE to certifi's. Return None if there is nothing to add.
+
+    Like the builders, nyl still trusts public authorities if SSL_CERT_FILE is set, and ignores a missing file.
+    """
     ssl_cert_file = context.variables.get("SSL_CERT_FILE", "")
     if not ssl_cert_file and not authorities:
         return None

@@ -1,7 +1,13 @@
-"""Cache completed publication specs for as long as their rendering inputs are unchanged.
+"""Cache the result of rendering a KubernetesPublication, so that commands need not render an unchanged target again.
 
-The inputs are the Kubernetes declarations, other source files read while rendering, reference values, and the published
-and carry files that bindings read.
+To compute the unit's execution key, nyl renders the manifests of its DeploymentTarget, which is slow. The result is a
+`Completion`: the unit's spec with the value of every Release input, and a fingerprint of the other rendering inputs.
+The driver first calls `CompletionCache.recall`. On a miss, it renders the target and calls `keep`.
+
+A cached result is valid if two things are unchanged:
+
+1. The cache key, which covers the inputs that are known before rendering.
+2. The source files that the rendering read. They are known only afterwards, so the entry records them.
 """
 
 import hashlib
@@ -30,21 +36,23 @@ if TYPE_CHECKING:  # most targets have no `fromPublication` inputs
 
 class _Entry(Struct, frozen=True):
     releases: str
-    """JSON, because inputs may be integers that msgpack cannot represent."""
+    """The Releases' input values. They are stored as JSON, because msgpack cannot represent very large integers."""
     fingerprint: str
     readiness: tuple[str, ...]
+    """The requirements for a teardown that the target does not meet."""
     reads: TreeReads
+    """The source files and directories that the rendering read, with their hashes."""
 
 
 class CompletionCache(Struct, frozen=True, dict=True):
-    """The cached completion of one spec. Raises NylError if its target no longer exists."""
+    """The cache entry for one unit's spec. Methods raise NylError if the spec's target no longer exists."""
 
     spec: Mapping[str, Any]
     source: SourceProject
 
     @cached_property
     def published(self) -> "PublishedFolder":
-        """The target's currently published tree."""
+        """The files that are currently on the target's deploy branch."""
         target = declared_target(self.source.project, self.spec["target"])
         return self.source.open_publication(target.publication)
 
@@ -59,7 +67,7 @@ class CompletionCache(Struct, frozen=True, dict=True):
     def keep(
         self, releases: Mapping[str, Any], fingerprint: str, readiness: tuple[str, ...], reads: TreeReads
     ) -> Completion:
-        """Cache a completion together with the source files that it read."""
+        """Store the results of a rendering and the source files that it read, and return them as a completion."""
         entry = _Entry(json.dumps(releases), fingerprint, readiness, reads)
         self._table.put(self._key, entry)
         return self._completion(entry)
@@ -69,13 +77,17 @@ class CompletionCache(Struct, frozen=True, dict=True):
 
     @property
     def _table(self) -> CacheTable[_Entry]:
+        # Increase the number after the slash when the shape or meaning of an entry changes.
         return CacheTable(self.source.cache, "publications", f"{__version__}/6", _Entry)
 
     @cached_property
     def _key(self) -> str:
+        """A digest of the declarations, the unit's spec, and the files outside the commit that provide inputs."""
         source = self.source
         spec = self.spec
         target, _ = target_document(source.project, spec["target"])
+        # `fromPublication` reads a Release input from the file `path` on the deploy branch. With
+        # `carryFileFromWorktree`, an untracked file such as `build/images.json` supplies a new version of that file.
         file_inputs = [fields for _, _, fields in written_bindings(target, "fromPublication")]
         worktree_paths = sorted(
             {fields["carryFileFromWorktree"] for fields in file_inputs if "carryFileFromWorktree" in fields}
@@ -98,7 +110,7 @@ class CompletionCache(Struct, frozen=True, dict=True):
 
     @property
     def _declarations(self) -> list[Any]:
-        """The declaring files and repositories. Adding a declaration changes this value."""
+        """The Git object IDs of nyl.toml and of each file that declares Kubernetes resources, and repository URLs."""
         project = self.source.project
         tree = self.source.tree
         files = {*project.kubernetes.files, posixpath.join(project.folder, FILE_NAME)}
@@ -114,5 +126,6 @@ def _file_digest(read: Callable[[str], bytes | None], path: str) -> str | None:
     try:
         content = read(path)
     except NylError as error:
+        # The error only becomes part of the key. The rendering reports it if it needs the file.
         return f"refused: {error.diagnostic.message}"
     return None if content is None else hashlib.sha256(content).hexdigest()

@@ -1,4 +1,9 @@
-"""Record where a preview publishes its copy of a target, and keep it there until its teardown."""
+"""Keep a preview's manifests in one location from its first deployment until its teardown.
+
+If a preview template sets `target: review`, the preview `pr-7` gets a copy of that DeploymentTarget, named `pr-7`.
+`with_copy` records the copy's repository, branch and cluster in the spec of the unit that publishes it. Before a later
+commit is used for the preview, `check_same_place` compares them, because a move would leave the old manifests behind.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -20,14 +25,17 @@ _TEARDOWN_WAIT = {"strategy": "observe", "duration": "10m"}
 
 
 def with_copy(spec: Mapping[str, Any], project: Project) -> Mapping[str, Any]:
-    """Describe the copy in its unit's spec, and make the teardown observe the cluster. Raises NylError."""
+    """Add the copy's description to its unit's spec. Raises NylError.
+
+    The teardown always gets the strategy `observe`, which waits until the cluster has deleted the Argo CD Applications.
+    """
     declared = spec.get("teardownWait") or {}
     wait = {**_TEARDOWN_WAIT, **declared} if declared.get("strategy") == "observe" else _TEARDOWN_WAIT
     return {**spec, "teardownWait": wait, COPY: _describe_copy(project, spec["target"])}
 
 
 def check_same_place(spec: Mapping[str, Any], project: Project) -> None:
-    """Raise NYL-PREVIEW-INVALID if a project would publish the copy in a recorded spec somewhere else."""
+    """Raise NYL-PREVIEW-INVALID if `project` would move the copy. `spec` is the unit's spec from nyl's state."""
     preview = spec["target"]  # the copy has the preview's name
     if COPY not in spec or preview not in project.kubernetes.target_names():
         return
@@ -45,6 +53,7 @@ def check_same_place(spec: Mapping[str, Any], project: Project) -> None:
 
 
 def _is_same(key: str, recorded: str, current: str) -> bool:
+    # `in-cluster` and `https://kubernetes.default.svc` both refer to the cluster that runs Argo CD.
     if key == "destination" and recorded in OWN_CLUSTER and current in OWN_CLUSTER:
         return True
     return recorded == current

@@ -1,4 +1,16 @@
-"""The KubernetesPublication driver."""
+"""The KubernetesPublication driver, which renders manifests and commits them to a branch that Argo CD syncs.
+
+    kind: KubernetesPublication
+    spec:
+      target: staging                    # the DeploymentTarget, which selects the Releases and the branch
+      attestations: [{name: healthy}]    # optional: wait for the rollout
+
+The rendered files are called the target's "tree". The Releases' inputs are declared in the target, not in the unit, so
+nyl adds them to the spec in two steps before it computes the execution key:
+
+1. `expand` copies references such as `fromUnit` from the target into `spec.releases`, where nyl resolves them.
+2. `complete` renders the target, and fills `spec.releases` with the value of every input.
+"""
 
 from collections.abc import Mapping
 from datetime import timedelta
@@ -37,7 +49,7 @@ class KubernetesPublicationDriver:
     behavior_version = 1
     default_timeout = timedelta(minutes=10)
     reference_fields: tuple[str, ...] = (f"/{RELEASES}",)
-    neutral_fields: tuple[str, ...] = ("mode", "teardownWait")
+    neutral_fields: tuple[str, ...] = ("mode", "teardownWait")  # excluded from the execution key
 
     def schema(self) -> Mapping[str, Any]:
         """Return the JSON Schema of the kind-specific spec fields."""
@@ -52,7 +64,7 @@ class KubernetesPublicationDriver:
                 },
                 "teardownWait": TEARDOWN_WAIT_SCHEMA,
                 RELEASES: {
-                    "not": {},
+                    "not": {},  # rejects every value, with `x-reason` as the message
                     "x-reason": "must not be set, because it is generated from the target's `spec.releaseInputs`",
                     "description": "Generated from the target's `spec.releaseInputs`. Do not set it.",
                 },
@@ -73,12 +85,13 @@ class KubernetesPublicationDriver:
         return Inputs(private=True, requires_commit=True)
 
     def claims(self, spec: Mapping[str, Any], source: ClaimSource) -> list[str] | None:
-        """Return the target's repository, branch and prefix, including nested prefixes."""
+        """Claim the target's directory on its branch. The trailing `/` extends the claim to all subdirectories."""
         from nyl.git.config import comparable_url
 
         try:
             publication = declared_target(source.project(), spec["target"]).publication
-        except NylError:  # the execution or teardown fails with the same error before any effect
+        except NylError:
+            # An invalid target needs no claim: an execution or teardown fails with this error before it has any effect.
             return None
         repository = comparable_url(publication.repository.pushed_to) if publication.repository else "this repository"
         branch = publication.revision.removeprefix("refs/heads/")
@@ -86,11 +99,11 @@ class KubernetesPublicationDriver:
         return [f"the published tree in {repository} at {branch}:{directory}"]
 
     def expand(self, spec: Mapping[str, Any], project: Project) -> Expansion:
-        """Add the references of the target's bindings. Raises NYL-TARGET-UNKNOWN and NYL-RESOURCE-INVALID."""
+        """Add the target's references to the spec. Raises NYL-TARGET-UNKNOWN and NYL-RESOURCE-INVALID."""
         return expand(spec, project)
 
     def complete(self, unit: ResolvedUnit, source: SourceProject) -> Completion:
-        """Add the effective inputs of all Releases. Raises NylError if rendering fails."""
+        """Add all input values to the spec. On a cache miss, render the target, which can raise NylError."""
         cache = CompletionCache(unit.spec, source)
         cached = cache.recall()
         if cached is not None:
@@ -104,12 +117,13 @@ class KubernetesPublicationDriver:
         return CompletionCache(unit.spec, source).recall()
 
     def source_paths(self, spec: Mapping[str, Any], project: Project) -> list[str]:
-        """Return the paths that `nyl status` compares with the recorded commit if `recall` finds nothing."""
+        """Return the target's source paths. If `recall` finds nothing, `nyl status` checks these for changes."""
         return source_paths(project, spec["target"])
 
+    # `@confirms` declares that the method calls `context.confirm` before its first effect, so nyl need not plan first.
     @confirms
     def execute(self, unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
-        """Publish the tree, creating a commit only if it changed. With `healthy`, wait for the rollout."""
+        """Commit and push the tree if it changed. If the unit attests `healthy`, wait for the rollout."""
         from nyl.units.publication.publish import execute
 
         return execute(unit, context)
@@ -134,13 +148,13 @@ class KubernetesPublicationDriver:
     def teardown(
         self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts, order: TeardownOrder
     ) -> TeardownOutcome:
-        """Remove the Applications, wait according to `teardownWait`, and remove the rest of the tree."""
+        """Remove the Argo CD Applications from the branch, wait as `teardownWait` specifies, and remove the rest."""
         from nyl.units.publication.teardown import tear_down
 
         return tear_down(unit, context, receipt, order)
 
     def verify(self, unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts) -> VerifyOutcome:
-        """Check the published tree for drift and, with `healthy`, its Applications' health."""
+        """Check the published tree for drift. If the unit attests `healthy`, also check its Applications' health."""
         from nyl.units.publication.publish import verify
 
         return verify(unit, context, receipt)
