@@ -34,25 +34,33 @@ class Layout(Struct, frozen=True):
     """The problem of each module that is not among `projects`."""
 
 
+_Hints = Mapping[str, Sequence[str]]
+"""By directory, the settings that may contain the environment's name, such as the backend key `prod/app.tfstate`."""
+
+
 def infer_deployments(layout: Layout) -> list[RootDeployment]:
     """Return at least one deployment for each root module. No two have the same pattern and environment."""
-    real = [root.directory for root in layout.roots if SAMPLES.isdisjoint(root.directory.split("/"))]
-    named = environment_directories(real)
-    modules = {posixpath.basename(without_environment(named[path].pattern) if path in named else path) for path in real}
+    non_samples = [root.directory for root in layout.roots if SAMPLES.isdisjoint(root.directory.split("/"))]
+    by_directory = environment_directories(non_samples)
+    module_paths = (
+        without_environment(by_directory[path].pattern) if path in by_directory else path for path in non_samples
+    )
+    module_names = set(map(posixpath.basename, module_paths))
     deployments = []
     for root in layout.roots:
-        place = named.get(root.directory)
+        from_path = by_directory.get(root.directory)
+        environment = from_path.environment if from_path else None
         if root.is_terragrunt:
-            found = [RootDeployment(root.directory, place.environment if place else None)]
+            of_root = [RootDeployment(root.directory, environment)]
         elif projects := [project for project in layout.projects if project.directory == root.directory]:
-            found = _atlantis_deployments(root, place, projects, layout.files)
-        elif root.directory in real:
-            found = file_deployments(root, place.environment if place else None, layout.files, modules)
-            found = [_with_problem(deployment, layout.unlisted) for deployment in found]
+            of_root = _atlantis_deployments(root, from_path, projects, layout.files)
+        elif root.directory in non_samples:
+            of_root = file_deployments(root, environment, layout.files, module_names)
+            of_root = [_with_problem(deployment, layout.unlisted) for deployment in of_root]
         else:
-            found = [RootDeployment(root.directory)]
-        deployments += [_placed(deployment, place) for deployment in found]
-    hints = {root.directory: root.hints for root in layout.roots if root.directory in real}
+            of_root = [RootDeployment(root.directory)]
+        deployments += [_with_pattern(deployment, from_path) for deployment in of_root]
+    hints = {root.directory: root.hints for root in layout.roots if root.directory in non_samples}
     deployments = _with_hinted_environments(deployments, hints)
     return _with_unique_patterns(_with_unnamed_production(deployments, hints))
 
@@ -62,9 +70,10 @@ def with_environment_names(deployments: Sequence[RootDeployment], names: Collect
     deployments = _with_one_spelling(deployments, names)
     inferred = {deployment.environment for deployment in deployments if deployment.environment}
     renamed: dict[str | None, str] = {}
-    for name in sorted(set(names) - inferred):
-        if len(same := [other for other in inferred - set(names) if is_same_environment(name, other)]) == 1:
-            renamed.setdefault(same[0], name)
+    for existing in sorted(set(names) - inferred):
+        synonyms = [name for name in inferred - set(names) if is_same_environment(existing, name)]
+        if len(synonyms) == 1:
+            renamed.setdefault(synonyms[0], existing)
     return [replace(each, environment=renamed.get(each.environment, each.environment)) for each in deployments]
 
 
@@ -79,20 +88,19 @@ def prerequisites(deployment: RootDeployment, deployments: Sequence[RootDeployme
         for other, project in projects
         if other.environment == deployment.environment and project.group < own.group
     ]
-    previous = max((group for _, group in earlier), default=None)
-    named = [other for other, project in projects if project.name in own.depends_on]
-    return named + [other for other, group in earlier if group == previous and other not in named]
+    previous_group = max((group for _, group in earlier), default=None)
+    listed = [other for other, project in projects if project.name in own.depends_on]
+    return listed + [other for other, group in earlier if group == previous_group and other not in listed]
 
 
 def name_sources(deployments: Sequence[RootDeployment]) -> dict[str, str]:
     """Return a distinct path for each pattern, from which the unit's name is derived."""
-    short = {
-        each.pattern: without_environment(each.pattern) if "*" in each.pattern else each.pattern for each in deployments
-    }
-    counts = Counter(short.values())
+    patterns = (deployment.pattern for deployment in deployments)
+    shortened = {pattern: without_environment(pattern) if "*" in pattern else pattern for pattern in patterns}
+    counts = Counter(shortened.values())
     return {
         pattern: path if counts[path] == 1 or path == pattern else pattern.replace("*", "(env)")
-        for pattern, path in short.items()
+        for pattern, path in shortened.items()
     }
 
 
@@ -104,18 +112,20 @@ def _with_one_spelling(deployments: Sequence[RootDeployment], existing: Collecti
     for name in counts.keys() - set(existing):
         synonyms = [other for other in preferred if is_same_environment(name, other)]
         patterns = [each.pattern for each in deployments if each.environment in synonyms]
-        if len(set(patterns)) == len(patterns):
+        has_module_in_both = len(set(patterns)) < len(patterns)
+        if not has_module_in_both:
             renamed[name] = synonyms[0]
     return [replace(each, environment=renamed.get(each.environment, each.environment)) for each in deployments]
 
 
-def _placed(deployment: RootDeployment, place: EnvironmentDirectory | None) -> RootDeployment:
-    if place is None:
+def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | None) -> RootDeployment:
+    """Set the pattern. `from_path` has the environment in the module's path, if there is one."""
+    if from_path is None:
         return replace(deployment, pattern=deployment.directory)
-    other = place.conflict or deployment.environment or place.environment
-    problem = _conflict_question(place.environment, other)
+    other = from_path.conflict or deployment.environment or from_path.environment
+    problem = _conflict_question(from_path.environment, other)
     evidence = deployment.evidence if deployment.project else "directory names"
-    return _with_problem(replace(deployment, pattern=place.pattern, evidence=evidence), problem)
+    return _with_problem(replace(deployment, pattern=from_path.pattern, evidence=evidence), problem)
 
 
 def _conflict_question(first: str, second: str) -> AdoptionProblem | None:
@@ -131,96 +141,101 @@ def _with_problem(deployment: RootDeployment, problem: AdoptionProblem | None) -
 
 def _atlantis_deployments(
     root: RootFacts,
-    place: EnvironmentDirectory | None,
+    from_path: EnvironmentDirectory | None,
     projects: Sequence[RootDeployment],
     files: Sequence[ArgumentFile],
 ) -> list[RootDeployment]:
     passed = {path for project in projects for path in (*project.var_files, *project.backend_files)}
-    unused = [
-        file.path
-        for file in files
-        if file.module == root.directory
-        and file.path not in passed
-        and (file.path.endswith(VARIABLE_SUFFIXES) or is_backend_file(root, file))
-    ]
+    not_passed = [file for file in files if file.module == root.directory and file.path not in passed]
+    unused = [file.path for file in not_passed if file.path.endswith(VARIABLE_SUFFIXES) or is_backend_file(root, file)]
     deployments = []
-    for project in projects:
-        names = list(_project_environments(project, place, is_only=len(projects) == 1))
-        placed = replace(project, environment=next(iter(names), None), evidence="atlantis.yaml")
+    for listed in projects:
+        names = list(_project_environments(listed, from_path, is_only_project=len(projects) == 1))
+        deployment = replace(listed, environment=next(iter(names), None), evidence="atlantis.yaml")
         conflicts = (_conflict_question(names[0], name) for name in names if stages(name) and stages(names[0]))
-        placed = _with_problem(placed, next(filter(None, conflicts), None))
-        if unused and project.project and not (project.project.has_workflow or project.var_files):
+        deployment = _with_problem(deployment, next(filter(None, conflicts), None))
+        may_use_server_workflow = listed.project and not (listed.project.has_workflow or listed.var_files)
+        if unused and may_use_server_workflow:
             text = f"Does the Atlantis server's default workflow pass {' or '.join(unused)}?"
-            placed = _with_problem(placed, question(text, "list those files in spec.varFiles or spec.backendFiles"))
-        deployments.append(placed)
+            fix = "list those files in spec.varFiles or spec.backendFiles"
+            deployment = _with_problem(deployment, question(text, fix))
+        deployments.append(deployment)
     return deployments
 
 
 def _project_environments(
-    project: RootDeployment, place: EnvironmentDirectory | None, *, is_only: bool
+    deployment: RootDeployment, from_path: EnvironmentDirectory | None, *, is_only_project: bool
 ) -> Iterator[str]:
     """Yield the environments that a project's settings name, the most reliable one first."""
-    workspace = project.settings.get("workspace", "default")
-    name = project.project.name if project.project else ""
-    if place and is_only:
-        yield place.environment
-    paths = [
-        posixpath.relpath(f"/{path}", f"/{project.directory}") for path in (*project.var_files, *project.backend_files)
-    ]
-    values = (*project.settings.get("backend", {}).values(), *project.settings.get("variables", {}).values())
+    settings = deployment.settings
+    workspace = settings.get("workspace", "default")
+    name = deployment.project.name if deployment.project else ""
+    if from_path and is_only_project:
+        yield from_path.environment
+    files = (*deployment.var_files, *deployment.backend_files)
+    paths = [posixpath.relpath(f"/{path}", f"/{deployment.directory}") for path in files]
+    values = (*settings.get("backend", {}).values(), *settings.get("variables", {}).values())
     # A project or workspace is often named after its directory, whose words were already considered.
-    seen = set(words(project.directory))
-    explicit = [word for text in (workspace, *reversed(paths)) for word in stages(text) if word not in seen]
-    implied = [
-        word for text in (name, *values) for word in (clear_stages if is_only else stages)(text) if word not in seen
+    seen = set(words(deployment.directory))
+    in_workspace_or_paths = [
+        word for text in (workspace, *reversed(paths)) for word in stages(text) if word not in seen
     ]
-    yield from (as_name([word]) for word in explicit or ([] if place else implied[:1]))
-    if place:
-        yield place.environment
-    elif not is_only and (fallback := as_name(words(name if workspace == "default" else workspace))):
-        yield fallback
+    find_stages = clear_stages if is_only_project else stages  # `clear_stages` omits ambiguous words, such as `test`
+    in_name_or_values = [word for text in (name, *values) for word in find_stages(text) if word not in seen]
+    fallback = [] if from_path else in_name_or_values[:1]
+    yield from (as_name([word]) for word in in_workspace_or_paths or fallback)
+    if from_path:
+        yield from_path.environment
+    elif not is_only_project:
+        label = as_name(words(name if workspace == "default" else workspace))
+        if label:
+            yield label
 
 
-def _with_hinted_environments(
-    deployments: Sequence[RootDeployment], hints: Mapping[str, Sequence[str]]
-) -> list[RootDeployment]:
+def _with_hinted_environments(deployments: Sequence[RootDeployment], hints: _Hints) -> list[RootDeployment]:
     """Separate the remaining modules if their settings show that they are in different environments."""
-    found = {}
+    hinted = {}
     for deployment in deployments:
         names = [word for hint in hints.get(deployment.directory, ()) for word in clear_stages(hint)]
-        if deployment.environment is None and len(set(map(stage, names))) == 1:
-            found[deployment.directory] = as_name(names[:1])
-    if len(set(map(stage, found.values()))) < 2:
+        hints_agree = len(set(map(stage, names))) == 1  # `stage` returns the usual spelling
+        if deployment.environment is None and hints_agree:
+            hinted[deployment.directory] = as_name(names[:1])
+    if len(set(map(stage, hinted.values()))) < 2:
         return list(deployments)
     return [
-        replace(each, environment=found[each.directory], evidence="backend settings and variables")
-        if each.environment is None and each.directory in found
+        replace(each, environment=hinted[each.directory], evidence="backend settings and variables")
+        if each.environment is None and each.directory in hinted
         else each
         for each in deployments
     ]
 
 
-def _with_unnamed_production(
-    deployments: Sequence[RootDeployment], hints: Mapping[str, Sequence[str]]
-) -> list[RootDeployment]:
+def _with_unnamed_production(deployments: Sequence[RootDeployment], hints: _Hints) -> list[RootDeployment]:
     """Mark the modules that appear to be production. `shop/app` also joins the unit of `shop-staging/app`."""
-    complete = {each.pattern for each in deployments if is_production(each.environment or "")}
-    lacking = sorted({each.pattern for each in deployments if "*" in each.pattern and each.environment} - complete)
-    patterns = {tuple(words(without_environment(pattern))): pattern for pattern in lacking}
+    with_production = {each.pattern for each in deployments if is_production(each.environment or "")}
+    with_environment = {each.pattern for each in deployments if "*" in each.pattern and each.environment}
+    without_production = sorted(with_environment - with_production)
+    patterns_by_words = {tuple(words(without_environment(pattern))): pattern for pattern in without_production}
 
     def marked(deployment: RootDeployment) -> RootDeployment:
         directory = deployment.directory
-        if deployment.environment is not None or directory not in hints:
+        is_sample = directory not in hints
+        if deployment.environment is not None or is_sample:
             return deployment
-        if pattern := patterns.get(tuple(words(directory))):
-            environment_part = pattern.rpartition("*")[0].rpartition("/")[2]
-            # With `shop-*/app`, all of `shop` is one environment. With `shop/*/app`, it also contains the others.
-            top = directory.rsplit("/", pattern.rpartition("*")[2].count("/"))[0] if environment_part else directory
-            return replace(deployment, pattern=pattern, production_directory=top)
+        if pattern := patterns_by_words.get(tuple(words(directory))):
+            return replace(deployment, pattern=pattern, production_directory=_production_directory(directory, pattern))
         is_hinted = any(is_production(word) for hint in hints[directory] for word in clear_stages(hint))
         return replace(deployment, production_directory=directory) if is_hinted else deployment
 
     return list(map(marked, deployments))
+
+
+def _production_directory(directory: str, pattern: str) -> str:
+    """Return `shop` for the directory `shop/app` and the pattern `shop-*/app`, as all of `shop` is one environment."""
+    before_star, _, after_star = pattern.rpartition("*")
+    if not posixpath.basename(before_star):  # with `shop/*/app`, `shop` also contains the other environments
+        return directory
+    return directory.rsplit("/", after_star.count("/"))[0]
 
 
 def _with_unique_patterns(deployments: Sequence[RootDeployment]) -> list[RootDeployment]:

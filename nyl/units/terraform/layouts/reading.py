@@ -23,66 +23,79 @@ _OTHER_TOOLS = re.compile(r"(^|/)(\.[^/]*|terragrunt[^/]*)$|\.(pkr|pkrvars|tftes
 _UNSUPPORTED = re.compile(r"[\\*?\[{=]|^!")
 """A unit would read these characters as a glob or a template, and `-backend-config` as a setting."""
 _NOT_DEPLOYED = SAMPLES | {"sample", "samples", "tests"}
-_ENVIRONMENT_VARIABLES = ("env", "environment", "stage", "env_name", "environment_name")
+_ENVIRONMENT_INPUTS = ("env", "environment", "stage", "env_name", "environment_name")
+"""The input variables whose value may be the environment's name."""
 
 
 def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[RootFacts]) -> Layout:
     """Read the argument files and Atlantis projects of a repository with the given root modules."""
-    names = {path: _names(tree, path) for path in source_files(tree) if _is_candidate(path)}
-    automatic = {path for directory in roles for path in automatic_var_files(tree, directory)}
-    modules = {directory for directory, role in roles.items() if role is not Role.EMPTY}
-    scopes = {parent for root in roots for parent in ancestor_directories(root.directory)}
-    files = [
-        ArgumentFile(
-            path, found or frozenset(), _nearest(path, modules), found is not None, _nearest(path, scopes) or ""
-        )
-        for path, found in names.items()
-        if path not in automatic and (found or path.endswith(_TERRAFORM_SUFFIXES))
-    ]
-    files = [file for file in files if _NOT_DEPLOYED.isdisjoint(words(file.path.removeprefix(file.module or "")))]
-    file = next(filter(tree.is_file, atlantis.FILE_NAMES), None)
-    if file is None:
+    names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _is_candidate(path)}
+    files = _argument_files(tree, roles, roots, names_by_path)
+    atlantis_file = next(filter(tree.is_file, atlantis.FILE_NAMES), None)
+    if atlantis_file is None:
         return Layout(roots, files)
     try:
-        documents = load_documents(tree.read(file) or b"", file, keep_spelling=True)
+        documents = load_documents(tree.read(atlantis_file) or b"", atlantis_file, keep_spelling=True)
         document = documents[0].value if documents else None
-        readable = {path: found for path, found in names.items() if found is not None}
-        projects = list(atlantis.read_projects(document, [root.directory for root in roots], readable))
+        usable = {path: names for path, names in names_by_path.items() if names is not None}
+        projects = list(atlantis.read_projects(document, [root.directory for root in roots], usable))
         is_complete = atlantis.lists_all_projects(document)
     except (NylError, TypeError, ValueError) as error:
         reason = error.diagnostic.message if isinstance(error, NylError) else str(error)
-        text = f"Which arguments does Atlantis pass? Cannot read {file}: {reason.rstrip('.')}."
-        return Layout(roots, files, (), question(text, Sentence("correct the file, ", REGENERATE)))
-    text = f"Is the module still deployed? {file} has no project for it."
-    return Layout(roots, files, projects, question(text, "enable the unit if it is") if is_complete else None)
+        text = f"Which arguments does Atlantis pass? Cannot read {atlantis_file}: {reason.rstrip('.')}."
+        return Layout(roots, files, unlisted=question(text, Sentence("correct the file, ", REGENERATE)))
+    text = f"Is the module still deployed? {atlantis_file} has no project for it."
+    return Layout(roots, files, projects, unlisted=question(text, "enable the unit if it is") if is_complete else None)
 
 
 def read_root(tree: SourceTree, directory: str) -> RootFacts:
     """Read the declarations of a root module."""
     root = RootModule(tree, directory, "tofu", {})
     settings = root.backend_settings
-    hints = [*map(root.variable, _ENVIRONMENT_VARIABLES), *map(settings.get, ("key", "prefix"))]
+    hints = [*map(root.variable, _ENVIRONMENT_INPUTS), *map(settings.get, ("key", "prefix"))]
+    has_backend = root.module.backend is not None
     return RootFacts(
         directory,
-        frozenset(root.module.variables),
-        frozenset(root.unset_variables),
-        has_backend=root.module.backend is not None,
-        is_backend_complete=root.module.backend is None or (root.state is not None and bool(settings)),
+        variables=frozenset(root.module.variables),
+        required=frozenset(root.unset_variables),
+        has_backend=has_backend,
+        is_backend_complete=not has_backend or (root.state is not None and bool(settings)),
         has_computed_backend=root.has_computed_backend,
         hints=tuple(hint for hint in hints if isinstance(hint, str)),
     )
+
+
+def _argument_files(
+    tree: SourceTree,
+    roles: Mapping[str, Role],
+    roots: Sequence[RootFacts],
+    names_by_path: Mapping[str, frozenset[str] | None],
+) -> list[ArgumentFile]:
+    """Describe the candidates, except examples and the files that Terraform loads automatically."""
+    automatic = {path for directory in roles for path in automatic_var_files(tree, directory)}
+    modules = {directory for directory, role in roles.items() if role is not Role.EMPTY}
+    above_roots = {parent for root in roots for parent in ancestor_directories(root.directory)}
+    files = []
+    for path, names in names_by_path.items():
+        if path in automatic or not (names or path.endswith(_TERRAFORM_SUFFIXES)):
+            continue
+        module = _nearest_parent(path, modules)
+        if _NOT_DEPLOYED.isdisjoint(words(path.removeprefix(module or ""))):
+            scope = _nearest_parent(path, above_roots) or ""  # only the modules under this directory can use the file
+            files.append(ArgumentFile(path, names or frozenset(), module, is_usable=names is not None, scope=scope))
+    return files
 
 
 def _is_candidate(path: str) -> bool:
     return path.endswith(_TERRAFORM_SUFFIXES) or bool(_OTHER_FORMATS.search(path) and not _OTHER_TOOLS.search(path))
 
 
-def _names(tree: SourceTree, path: str) -> frozenset[str] | None:
-    """Return the names that a file sets, or None if a unit cannot use the file."""
+def _names_set_by(tree: SourceTree, path: str) -> frozenset[str] | None:
+    """Return the variables or backend arguments that a file sets, or None if a unit cannot use the file."""
     settings = None if _UNSUPPORTED.search(path) or not path.isprintable() else read_backend_files(tree, [path])
     return None if settings is None else frozenset(settings)
 
 
-def _nearest(path: str, directories: set[str]) -> str | None:
+def _nearest_parent(path: str, directories: set[str]) -> str | None:
     parents = (str(parent) if parent.name else "" for parent in PurePosixPath(path).parents)
     return next((parent for parent in parents if parent in directories), None)

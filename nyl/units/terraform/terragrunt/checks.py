@@ -21,7 +21,7 @@ SAME_WORKSPACE = "list `init`, `plan` and `apply` in the `commands` of the `extr
 _UNSUPPORTED_FIELDS = ("backend", "backendFiles", "backendType", "workspace")
 _FILE_SETTING = re.compile(r"file|cert|credentials|_path$|encryption_key")
 """The backend settings that refer to a file to read, and so do not select the state."""
-_SELECTING = {
+_VARIABLES_BY_EFFECT = {
     "selects the module": ("TG_SOURCE", "TG_SOURCE_MAP", "TERRAGRUNT_SOURCE", "TERRAGRUNT_SOURCE_MAP"),
     "sets feature flags": ("TG_FEATURE", "TERRAGRUNT_FEATURE"),
     "selects the credentials": (
@@ -60,51 +60,60 @@ def config_problems(config: TerragruntConfig, program: str) -> Iterator[tuple[st
     for location, subject in _checkout_uses(config):
         problem = f"{subject} ({location}) depends on the name or location of the repository's directory"
         yield problem, "write the current value as a literal, because nyl runs in a temporary checkout"
-    selecting: set[str] = set()
+    yield from _extra_argument_problems(config)
+
+
+def _extra_argument_problems(config: TerragruntConfig) -> Iterator[tuple[str, str]]:
+    commands_with_workspace: set[str] = set()
     for location, get in config.blocks("terraform", "extra_arguments"):
         commands = set(strings(get("commands")))
         arguments = options_in(" ".join(strings(get("arguments"))))
         names = _variable_names(get("env_vars"))
         has_files = get("required_var_files") or get("optional_var_files")
         has_variables = has_files or any(name.startswith("TF_VAR_") for name in names)
-        if is_apply_only(commands) and (has_variables or arguments.keys() & STOPPING):
+        has_plan_options = arguments.keys() & STOPPING  # such as -target or -var
+        if is_apply_only(commands) and (has_variables or has_plan_options):
             problem = f"the `extra_arguments` at {location} have no effect on the saved plan that nyl applies"
             yield problem, "add `plan` to their `commands`"
         if "TF_WORKSPACE" in names:
-            selecting |= commands
-    if ANY not in selecting and 0 < len(selecting & {"init", "plan", "apply"}) < 3:
+            commands_with_workspace |= commands
+    has_workspace = [command in commands_with_workspace for command in ("init", "plan", "apply")]
+    if ANY not in commands_with_workspace and any(has_workspace) and not all(has_workspace):
         yield "`init`, `plan` and `apply` use different workspaces", SAME_WORKSPACE
 
 
 def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
-    def has_name(value: Value) -> bool:
+
+    def has_checkout_name(value: Value) -> bool:
         return any(CHECKOUT_NAME in text for text in strings(value))
 
-    for name in ("remote_state", "generate"):  # written as attributes
-        if has_name(config.setting(name)):
+    for name in ("remote_state", "generate"):  # as attributes; the blocks are checked below
+        if has_checkout_name(config.setting(name)):
             yield Location(config.path), f"`{name}`"
-    for location, get in config.blocks("remote_state")[-1:]:
+    for location, get in config.blocks("remote_state")[-1:]:  # the last block takes precedence
         kind = get("backend")
         settings = get("config")
-        if has_name(settings) or _selects_by_location(kind, elements(settings)):
+        if has_checkout_name(settings) or _state_depends_on_path(kind, elements(settings)):
             yield location, "`remote_state`"
     for location, get in config.blocks("generate"):
         backends = generated_backends(get("contents"))
-        if has_name(get("contents")) or any(_selects_by_location(kind, each.items()) for kind, each in backends):
+        has_path = (_state_depends_on_path(kind, settings.items()) for kind, settings in backends)
+        if has_checkout_name(get("contents")) or any(has_path):
             yield location, "the `generate` block"
     inputs = {key: (location, value) for location, get in config.blocks() for key, value in elements(get("inputs"))}
     for key, (location, value) in inputs.items():
-        if has_name(value):
+        if has_checkout_name(value):
             yield Location(location.file), f"input `{key}`" if is_known(key) else "an input"
 
 
-def _selects_by_location(backend: Value, settings: Iterable[tuple[Value, Value]]) -> bool:
-    """A local state in the checkout has its own error."""
+def _state_depends_on_path(backend: Value, settings: Iterable[tuple[Value, Value]]) -> bool:
+    """Return whether the checkout's path selects the state, as in `key = "${get_terragrunt_dir()}/tfstate"`."""
     texts = ((str(name), text) for name, value in settings for text in options(value) if isinstance(text, str))
-    return any(
-        CLONE in text and not (text.startswith(CLONE) and (backend == "local" or _FILE_SETTING.search(name)))
-        for name, text in texts
-    )
+    for name, text in texts:
+        is_file = text.startswith(CLONE) and (backend == "local" or _FILE_SETTING.search(name))
+        if CLONE in text and not is_file:
+            return True
+    return False
 
 
 def is_apply_only(commands: Collection[str]) -> bool:
@@ -153,11 +162,11 @@ def withheld_by_terragrunt(
         kind = "OpenTofu" if selected == "tofu" else "Terraform"
         yield Withheld(variable, problem, stops=True, alternative=f"declare the unit with `kind: {kind}`")
     effects = dict.fromkeys(sorted(config.variables | config.dependency_variables()), "is read by `get_env`")
-    effects |= {name: effect for effect, names in _SELECTING.items() for name in names}
+    effects |= {name: effect for effect, names in _VARIABLES_BY_EFFECT.items() for name in names}
     withheld = [name for name in effects if name in start.runner and name not in received]
-    selecting = state_variables(config, withheld)
+    selecting_state = state_variables(config, withheld)
     for name in withheld:
-        if name in selecting:
+        if name in selecting_state:
             yield Withheld.that(name, "selects the state", stops=True, alternative=SET_VALUE)
         else:
             yield Withheld.that(name, effects[name], stops=True)

@@ -77,7 +77,8 @@ def _json_without_mocks(content: bytes) -> bytes:
     except ValueError:  # Terragrunt cannot read it either
         return content
     groups = (group for body in _objects(document) for group in _objects(body.get("dependency")))
-    blocks = [block for group in groups for labeled in group.values() for block in _objects(labeled) if _MOCKS in block]
+    dependencies = (block for group in groups for labeled in group.values() for block in _objects(labeled))
+    blocks = [block for block in dependencies if _MOCKS in block]
     for block in blocks:
         block[_MOCKS] = {}
     return json.dumps(document, indent=2).encode() if blocks else content

@@ -5,8 +5,6 @@ Terragrunt can skip a command, ignore its errors or replace a dependency's outpu
 would drop inputs whose names contain a hyphen.
 """
 
-# ruff: noqa: TID251 (a separate process)
-
 import json
 import os
 import re
@@ -47,14 +45,15 @@ def main(arguments: list[str]) -> int:
     if arguments[:1] == [LAUNCH]:
         os.dup2(1, _TOOL_STDOUT)
         os.dup2(2, 1)
-        _become(arguments[1:])
+        _exec(arguments[1:])
     settings = json.loads(os.environ[SETTINGS])
-    if "TG_CTX_HOOK_NAME" not in os.environ:
+    is_from_hook = "TG_CTX_HOOK_NAME" in os.environ
+    if not is_from_hook:
         if arguments[:2] in (_DEPENDENCY_INIT, ["output", "-json"]):
             return _read_dependency(settings, arguments)
         if arguments[:1] == settings["expected"][:1] and set(arguments).issuperset(settings["expected"]):
-            return _run_own(settings, arguments[1:])
-    return _become([settings["tool"], *arguments])
+            return _run_requested(settings, arguments[1:])
+    return _exec([settings["tool"], *arguments])
 
 
 def _restore_library_path() -> None:
@@ -66,12 +65,12 @@ def _restore_library_path() -> None:
         os.environ.pop("LD_LIBRARY_PATH", None)
 
 
-def _become(argv: list[str]) -> NoReturn:
+def _exec(argv: list[str]) -> NoReturn:
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     os.execv(argv[0], argv)
 
 
-def _run_own(settings: dict[str, Any], arguments: list[str]) -> int:
+def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
     file = Path(settings["records"], CALL)
     command = settings["command"]
     call = _describe(arguments, settings["root"])
@@ -136,21 +135,16 @@ def for_saved_plan(
     """
     inputs = _inputs(call)
     planned = _inputs(plan)
-    # For a saved plan, Terragrunt removes `-var` and `-var-file` but leaves a value that is a separate word.
-    *pairs, (_, plan_file) = pairwise(["", *call["arguments"]])
-    kept = [word for previous, word in pairs if word.startswith("-") or _TAKES_VALUE.fullmatch(previous)]
-    unplanned = [
-        *(name for name in sorted({*inputs, *planned} - {*shared}) if inputs.get(name) != planned.get(name)),
-        *(name for name, digest in sorted(call["files"].items()) if digest != plan["files"].get(name)),
-        *{"a `-var` or `-var-file` option" for _, word in pairs if word not in (*kept, *plan["arguments"])},
-        *(
-            f"`-{name}` in TF_CLI_ARGS"
-            for name in options
-            if _values(call, "apply", name) - _values(plan, "plan", name)
-        ),
-    ]
+    *words, plan_file = call["arguments"]
+    kept = [word for before, word in pairwise(["", *words]) if word.startswith("-") or _TAKES_VALUE.fullmatch(before)]
+    unplanned = [name for name in sorted({*inputs, *planned} - {*shared}) if inputs.get(name) != planned.get(name)]
+    unplanned += [name for name, digest in sorted(call["files"].items()) if digest != plan["files"].get(name)]
+    if any(word not in (*kept, *plan["arguments"]) for word in words):
+        unplanned.append("a `-var` or `-var-file` option")
+    for name in options:
+        if _option_values(call, "apply", name) - _option_values(plan, "plan", name):
+            unplanned.append(f"`-{name}` in TF_CLI_ARGS")
     variables = {name: value for name, value in call["variables"].items() if name not in inputs} | planned
-    # A teardown uses the deployed configuration, which cannot be edited. Its plan has the deployed variables.
     return {
         **call,
         "arguments": [*kept, plan_file],
@@ -163,7 +157,8 @@ def _inputs(call: Mapping[str, Any]) -> dict[str, str]:
     return {name: value for name, value in call["variables"].items() if name.startswith(_INPUTS)}
 
 
-def _values(call: Mapping[str, Any], command: str, option: str) -> set[str]:
+def _option_values(call: Mapping[str, Any], command: str, option: str) -> set[str]:
+    """Return an option's values in TF_CLI_ARGS and a plan's arguments: `a` for `-target=a`, and "" for a switch."""
     added = (call["variables"].get(name, "") for name in ("TF_CLI_ARGS", f"TF_CLI_ARGS_{command}"))
     words = " ".join([*added, *(call["arguments"] if command == "plan" else ())])
     return set(re.findall(rf"(?:^| )--?{option}(?:[= ]+([^- ]\S*)|(?= |$))", re.sub("[\"']", "", words)))
@@ -177,7 +172,7 @@ def _read_dependency(settings: dict[str, Any], arguments: list[str]) -> int:
     key = sha256(os.fsencode(unit if directory.parent.name == CACHE else directory)).hexdigest()
     file = Path(settings["records"], OUTPUTS + key)
     if arguments[:2] == _DEPENDENCY_INIT:
-        return 0 if file.exists() else _become([settings["tool"], *arguments])
+        return 0 if file.exists() else _exec([settings["tool"], *arguments])
     if not file.exists():
         result = subprocess.run([settings["tool"], *arguments], stdout=subprocess.PIPE, check=False)
         if result.returncode != 0:

@@ -79,8 +79,8 @@ class TerragruntSession:
                 message += "; if a terragrunt.stack.hcl generated it, restore its block there or remove the unit"
             raise TerraformError(message, FailureCategory.START)
         for problem, fix in (*spec_problems(unit.spec), *config_problems(self.config, binary.program)):
-            raise TerraformError(f"{problem}; {fix}", FailureCategory.START)
-        self._program = find_terragrunt(context, directory)
+            raise TerraformError(f"{problem}; {fix}", FailureCategory.START)  # only the first is reported
+        self._terragrunt = find_terragrunt(context, directory)
         self.folder = directory
         """The directory in which Terragrunt last ran the tool."""
         self.variables: Mapping[str, str] = {}
@@ -88,7 +88,8 @@ class TerragruntSession:
         self.var_options: tuple[str, ...] = ()
         """The variable options of the last plan, including those from `extra_arguments`."""
         self._is_destroying = False
-        self._is_at_fault = False
+        self._terragrunt_failed = False
+        """Whether the last command failed in Terragrunt or a hook, and not in the tool."""
         self._relay = self._records / binary.program
         # As variables, these would also reach a Terragrunt that a hook or a provisioner runs.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
@@ -101,13 +102,13 @@ class TerragruntSession:
         command, *rest = arguments
         if command == "plan":
             self._is_destroying = "-destroy" in rest
-        elif command == "apply":  # Terragrunt keeps these, so an input such as `timestamp()` still matches the plan
-            variables = {**variables, **{key: value for key, value in self.variables.items() if key[:7] == "TF_VAR_"}}
-        # A teardown runs the hooks and checks of `destroy`, while the tool applies the saved plan.
-        shown = "destroy" if command == "apply" and self._is_destroying else command
-        workspace = self._workspace
-        checks = {"saved_plan": self._saved_plan_settings()} if command == "apply" else {}
-        result, call = self._call(run, self._command([shown, *rest], variables, command, **checks))
+        elif command == "apply":
+            planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
+            variables = {**variables, **planned_inputs}
+        terragrunt_command = "destroy" if command == "apply" and self._is_destroying else command
+        previous_workspace = self._workspace
+        relay_settings = {"saved_plan": self._saved_plan_settings()} if command == "apply" else {}
+        result, call = self._call(run, self._command([terragrunt_command, *rest], variables, command, **relay_settings))
         if command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
             # Mocks are often allowed for `plan` but not for `init`. Terragrunt's automatic `init` can still use them.
             result, call = self._call(run, self._command(["plan"], variables, None))
@@ -115,30 +116,30 @@ class TerragruntSession:
             return result
         if call is None and result.exit_code == 0:
             raise _before_any_effect(
-                f"Terragrunt skipped `{shown}`, because of an `exclude` block, `skip` or an ignored error; change "
-                f"{self.config.path}"
+                f"Terragrunt skipped `{terragrunt_command}`, because of an `exclude` block, `skip` or an ignored "
+                f"error; change {self.config.path}"
             )
-        if call is not None and call["unplanned"]:
+        if call is not None and call["unplanned"]:  # the relay did not start the tool
             raise _before_any_effect(
                 f"`apply` would not use the same variables as the plan, because of {', '.join(call['unplanned'])}; "
                 "add `plan` to the `commands` of the hook or `extra_arguments`, or move the values to `inputs`"
             )
-        if command == "plan" and self._workspace != workspace:
+        if command == "plan" and self._workspace != previous_workspace:
             raise _before_any_effect(f"`init` and `plan` use different workspaces; {SAME_WORKSPACE}")
         status = 0 if call is None else call["status"]
-        if status is None or status < 0:
+        if status is None or status < 0:  # the tool did not finish, or a signal killed it
             return replace(result, exit_code=None, signal=-status if status else None)
-        has_succeeded = status == 0 or (command, status) == ("plan", 2)
-        self._is_at_fault = has_succeeded and result.exit_code not in (0, status)
+        tool_succeeded = status == 0 or (command, status) == ("plan", 2)  # 2 means that the plan has changes
+        self._terragrunt_failed = tool_succeeded and result.exit_code not in (0, status)
         if call is not None and command == "plan":
             self._record_plan(call["arguments"], rest)
-        return replace(result, exit_code=1 if self._is_at_fault else status)
+        return replace(result, exit_code=1 if self._terragrunt_failed else status)
 
     def check_not_excluded(self, command: str) -> None:
         """Raise TerraformError if `run --all` would skip `apply` or `destroy`. A single run ignores `exclude`."""
         if not (self.config.blocks("exclude") or self.config.unread):
             return
-        if evaluate_exclusion(self._program, self._context, self._directory, command):
+        if evaluate_exclusion(self._terragrunt, self._context, self._directory, command):
             raise _before_any_effect(f"an `exclude` block skips `{command}`; {_EXCLUSION_FIXES[command]}")
 
     @property
@@ -162,7 +163,7 @@ class TerragruntSession:
 
     def failure(self, command: str, result: ToolResult) -> TerraformError | None:
         """Return the error of the last command if Terragrunt or a hook caused it, and not the tool."""
-        if not self._is_at_fault:
+        if not self._terragrunt_failed:
             return None
         lines = result.last_lines
         starts = (index for index, line in enumerate(lines) if line.startswith(("Error: ", 'Hook "')))
@@ -211,20 +212,29 @@ class TerragruntSession:
         self._relay.chmod(0o700)
 
     def _command(
-        self, arguments: Sequence[str], variables: Mapping[str, str], command: str | None, **checks: Any
+        self, arguments: Sequence[str], variables: Mapping[str, str], command: str | None, **relay_settings: Any
     ) -> NativeCommand:
         """Build a Terragrunt command for which the relay runs the tool's `command`, or only records the call."""
         environment = {**self._context.variables, **variables}
-        settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root), **checks}
+        settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
         # Terragrunt may also run a plain `init` for a dependency.
         expected = arguments[: 2 if command == "init" else 1]
         added = {
-            relay.SETTINGS: json.dumps({**settings, "expected": expected, "command": command}),
+            relay.SETTINGS: json.dumps({**settings, **relay_settings, "expected": expected, "command": command}),
             "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._records / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
         }
         options = [] if command in (None, "init") else ["--no-auto-init"]
-        argv = [str(self._relay), relay.LAUNCH, str(self._program), "run", *self._options, *options, "--", *arguments]
+        argv = [
+            str(self._relay),
+            relay.LAUNCH,
+            str(self._terragrunt),
+            "run",
+            *self._options,
+            *options,
+            "--",
+            *arguments,
+        ]
         return NativeCommand(argv, {**variables, **_SETTINGS, **added}, self._directory)
 
     def _call(self, run: _Run, command: NativeCommand) -> tuple[ToolResult, Mapping[str, Any] | None]:
@@ -261,10 +271,8 @@ class TerragruntSession:
         """Return a result whose last lines have paths from the repository root, and each error only once."""
         lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
         end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
-        # The summary of the tool's failure quotes its command line, which can contain the backend's password.
-        # If a hook failed instead, only the summary names it.
-        starts = "Error: " if self._is_at_fault else ERROR_STARTS
-        is_repeated = any(line.startswith(starts) for line in lines[:end])
+        error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS
+        is_repeated = any(line.startswith(error_starts) for line in lines[:end])
         return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
 
 

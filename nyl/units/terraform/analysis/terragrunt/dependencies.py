@@ -13,15 +13,16 @@ from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig
 def read_links(spec: Mapping[str, Any], tree: SourceTree, directory: str) -> Links:
     """Read the `dependency` and `dependencies` blocks of the unit in a resolved directory."""
     config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
+    dependencies = (each for each in config.dependencies if each.is_enabled and each.directory != directory)
     found = [
         Link(f"dependency {each.name}" if each.name else "an entry of `dependencies`", each.location, each.directory)
-        for each in config.dependencies
-        if each.is_enabled and each.directory != directory
+        for each in dependencies
     ]
     for path in (config.path, *config.includes):
         if path.endswith(".json") and _may_have_dependencies(tree.read(path) or b""):
             found.append(Link("a dependency in this JSON file", Location(path), None))
-    return Links(tuple(dict.fromkeys(found)), frozenset(config.reads.required.intersection(tree.entries.submodules)))
+    submodules = config.reads.required.intersection(tree.entries.submodules)  # their files may declare more
+    return Links(tuple(dict.fromkeys(found)), frozenset(submodules))
 
 
 def _may_have_dependencies(json_text: bytes) -> bool:

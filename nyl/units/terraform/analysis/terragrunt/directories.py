@@ -29,18 +29,19 @@ def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
     """Return the directories in which Terragrunt runs, without those whose file only configures other units."""
     configs = _configs(tree, files)
     included = {path for config in configs for path in config.includes}
-    # Any `run --all` that finds the including unit also finds its sibling.
-    siblings = {
+    included_by_sibling = {
         path for config in configs for path in config.includes if _grandparent(path) == _grandparent(config.path)
     }
-    parents = {str(each) if each.name else "" for config in configs for each in PurePosixPath(config.path).parents[1:]}
+    above_configs = {
+        str(parent) if parent.name else "" for config in configs for parent in PurePosixPath(config.path).parents[1:]
+    }
 
     def is_unit(config: TerragruntConfig) -> bool:
-        if read_module(tree, config.directory).files:
+        if read_module(tree, config.directory).files:  # the directory has Terraform files
             return True
-        if config.path in siblings and config.setting("terraform", "source"):
+        if config.path in included_by_sibling and config.setting("terraform", "source"):
             return True
-        is_leaf = config.directory not in parents
+        is_leaf = config.directory not in above_configs
         return config.path not in included and bool(is_leaf or config.includes or config.setting("terraform", "source"))
 
     templates = set(_stack_templates(tree, files))
@@ -55,21 +56,20 @@ def stack_directories(files: Sequence[str]) -> list[str]:
 def stack_units(tree: SourceTree, files: Sequence[str]) -> list[StackUnit]:
     """Return the units of all stack files. The units of a nested stack are in the directory of its `stack` block."""
     directories = stack_directories(files)
-    nested = {
-        template
-        for stack in (_stack(tree, directory) for directory in directories)
-        for _, get in stack.blocks("stack")
-        for template in _local_directories(tree, stack.resolve_source(get("source")))
-        if template != stack.directory
-    }
-    return [unit for each in directories if each not in nested for unit in _stack_units(tree, each, each, ())]
+    nested = set()
+    for directory in directories:
+        stack = _stack(tree, directory)
+        for _, get in stack.blocks("stack"):
+            nested |= set(_local_directories(tree, stack.resolve_source(get("source")))) - {directory}
+    outermost = (directory for directory in directories if directory not in nested)
+    return [unit for directory in outermost for unit in _stack_units(tree, directory, directory, ())]
 
 
 def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: Collection[str]) -> list[str]:
     """Return the directories that a stack file generates, without those in `declared`, which have a unit."""
+    missing = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
     # If a block's exact directory is unknown, any unit that belongs to no other block may be its own.
     unmatched = set(declared) - {unit.directory for unit in units}
-    missing = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
     return sorted(each for each in missing if not any(PurePosixPath(path).is_relative_to(each) for path in unmatched))
 
 
@@ -134,11 +134,12 @@ def _stack_templates(tree: SourceTree, files: Sequence[str]) -> Iterator[str | N
 
 
 def _local_directories(tree: SourceTree, sources: Sequence[str]) -> Iterator[str | None]:
-    return (tree.resolve(source[2:]).path for source in sources if source.startswith(CLONE))
+    root = f"{CLONE}/"  # a local source is absolute, with this placeholder for the repository root
+    return (tree.resolve(source[len(root) :]).path for source in sources if source.startswith(CLONE))
 
 
 def _grandparent(path: str) -> Sequence[PurePosixPath]:
-    return PurePosixPath(path).parents[1:2]
+    return PurePosixPath(path).parents[1:2]  # empty for a file in the repository root
 
 
 def _sources(file: HclBlock) -> list[Expression]:
