@@ -1,4 +1,12 @@
-"""Combine directory names, argument files and Atlantis projects into deployments."""
+"""Infer the environments in which a repository applies each root module, for `nyl discover`.
+
+A *deployment* is one way to apply a module: its directory, environment and arguments. Deployments with the same
+*pattern* become one unit. For example, `envs/dev/app` and `envs/prod/app` both have the pattern `envs/*/app`. A
+directory without an environment in its path is its own pattern. A *stage* is a well-known environment name, like `dev`.
+
+Call `infer_deployments` first, and `with_environment_names` to match the result to the project's Environments.
+`name_sources` and `prerequisites` then supply the units' names and dependencies.
+"""
 
 import posixpath
 from collections import Counter
@@ -31,7 +39,7 @@ class Layout(Struct, frozen=True):
     files: Sequence[ArgumentFile] = ()
     projects: Sequence[RootDeployment] = ()
     unlisted: AdoptionProblem | None = None
-    """The problem of each module that is not among `projects`."""
+    """The problem to report for each module that `atlantis.yaml` does not list."""
 
 
 _Hints = Mapping[str, Sequence[str]]
@@ -40,6 +48,7 @@ _Hints = Mapping[str, Sequence[str]]
 
 def infer_deployments(layout: Layout) -> list[RootDeployment]:
     """Return at least one deployment for each root module. No two have the same pattern and environment."""
+    # Samples, such as the modules in `examples/`, do not count as evidence of environments.
     non_samples = [root.directory for root in layout.roots if SAMPLES.isdisjoint(root.directory.split("/"))]
     by_directory = environment_directories(non_samples)
     module_paths = (
@@ -66,7 +75,7 @@ def infer_deployments(layout: Layout) -> list[RootDeployment]:
 
 
 def with_environment_names(deployments: Sequence[RootDeployment], names: Collection[str]) -> list[RootDeployment]:
-    """Use existing environments whose names differ only in spelling, such as `production` for `envs/prod`."""
+    """Rename inferred environments to the existing `names`: `envs/prod` joins an Environment called `production`."""
     deployments = _with_one_spelling(deployments, names)
     inferred = {deployment.environment for deployment in deployments if deployment.environment}
     renamed: dict[str | None, str] = {}
@@ -78,7 +87,7 @@ def with_environment_names(deployments: Sequence[RootDeployment], names: Collect
 
 
 def prerequisites(deployment: RootDeployment, deployments: Sequence[RootDeployment]) -> list[RootDeployment]:
-    """Return what Atlantis applies first: `depends_on`, and the environment's previous `execution_order_group`."""
+    """Return the Atlantis projects in `depends_on`, and those of the environment's previous `execution_order_group`."""
     own = deployment.project
     if own is None:
         return []
@@ -94,7 +103,10 @@ def prerequisites(deployment: RootDeployment, deployments: Sequence[RootDeployme
 
 
 def name_sources(deployments: Sequence[RootDeployment]) -> dict[str, str]:
-    """Return a distinct path for each pattern, from which the unit's name is derived."""
+    """Return a distinct path for each pattern, from which the unit's name is derived.
+
+    `envs/*/app` becomes `app`, or `envs/(env)/app` if another pattern also becomes `app`.
+    """
     patterns = (deployment.pattern for deployment in deployments)
     shortened = {pattern: without_environment(pattern) if "*" in pattern else pattern for pattern in patterns}
     counts = Counter(shortened.values())
@@ -105,7 +117,7 @@ def name_sources(deployments: Sequence[RootDeployment]) -> dict[str, str]:
 
 
 def _with_one_spelling(deployments: Sequence[RootDeployment], existing: Collection[str]) -> list[RootDeployment]:
-    """Merge synonyms into an existing environment or the most common spelling, unless one module has both."""
+    """Merge synonyms such as `prod` and `production`. Prefer an existing name, and then the most common one."""
     counts = Counter(each.environment for each in deployments if each.environment)
     preferred = sorted(counts, key=lambda name: (name not in existing, -counts[name], name))
     renamed: dict[str | None, str] = {}
@@ -129,6 +141,7 @@ def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | 
 
 
 def _conflict_question(first: str, second: str) -> AdoptionProblem | None:
+    """Return a question, which disables the unit, if exactly one of a module's two environments is production."""
     if is_production(first) == is_production(second):
         return None
     text = f"Does the module belong to {first} or to {second}? Its path and settings name both."
@@ -145,6 +158,7 @@ def _atlantis_deployments(
     projects: Sequence[RootDeployment],
     files: Sequence[ArgumentFile],
 ) -> list[RootDeployment]:
+    """Assign an environment to each of a module's Atlantis projects."""
     passed = {path for project in projects for path in (*project.var_files, *project.backend_files)}
     not_passed = [file for file in files if file.module == root.directory and file.path not in passed]
     unused = [file.path for file in not_passed if file.path.endswith(VARIABLE_SUFFIXES) or is_backend_file(root, file)]
@@ -166,7 +180,7 @@ def _atlantis_deployments(
 def _project_environments(
     deployment: RootDeployment, from_path: EnvironmentDirectory | None, *, is_only_project: bool
 ) -> Iterator[str]:
-    """Yield the environments that a project's settings name, the most reliable one first."""
+    """Yield the environments that an Atlantis project's path and settings suggest, the most reliable one first."""
     settings = deployment.settings
     workspace = settings.get("workspace", "default")
     name = deployment.project.name if deployment.project else ""
@@ -193,7 +207,7 @@ def _project_environments(
 
 
 def _with_hinted_environments(deployments: Sequence[RootDeployment], hints: _Hints) -> list[RootDeployment]:
-    """Separate the remaining modules if their settings show that they are in different environments."""
+    """Assign the remaining modules to the stage in their hints, provided that this yields at least two stages."""
     hinted = {}
     for deployment in deployments:
         names = [word for hint in hints.get(deployment.directory, ()) for word in clear_stages(hint)]
@@ -211,7 +225,11 @@ def _with_hinted_environments(deployments: Sequence[RootDeployment], hints: _Hin
 
 
 def _with_unnamed_production(deployments: Sequence[RootDeployment], hints: _Hints) -> list[RootDeployment]:
-    """Mark the modules that appear to be production. `shop/app` also joins the unit of `shop-staging/app`."""
+    """Set `production_directory` for the modules that have no environment, but appear to be production.
+
+    Either a hint specifies production, or the module is the missing copy of another: next to `shop-staging/app`,
+    `shop/app` is probably production, and joins the same unit.
+    """
     with_production = {each.pattern for each in deployments if is_production(each.environment or "")}
     with_environment = {each.pattern for each in deployments if "*" in each.pattern and each.environment}
     without_production = sorted(with_environment - with_production)
@@ -239,7 +257,11 @@ def _production_directory(directory: str, pattern: str) -> str:
 
 
 def _with_unique_patterns(deployments: Sequence[RootDeployment]) -> list[RootDeployment]:
-    """Make separate units of a module's deployments in one environment, such as one for each region."""
+    """Give a module separate units if it is deployed several times in one environment.
+
+    The Atlantis projects `prod-eu` and `prod-us` of `app` get the patterns `app-eu` and `app-us`. If two patterns are
+    still equal, the second gets a number.
+    """
     counts = Counter((each.pattern, each.environment) for each in deployments)
     seen = Counter[tuple[str, str | None]]()
     unique = []

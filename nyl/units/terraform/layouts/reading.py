@@ -1,4 +1,8 @@
-"""Read the facts that the inference needs from a repository's files."""
+"""Read the files from which `nyl discover` infers a repository's environments.
+
+Call `read_root` for each root module, and pass the results to `read_layout`. It adds the projects of `atlantis.yaml`
+and the *argument files*: those that could be passed with `-var-file` or `-backend-config`.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -19,16 +23,18 @@ from nyl.units.terraform.layouts.names import words
 
 _TERRAFORM_SUFFIXES = (*VARIABLE_SUFFIXES, ".tfbackend")
 _OTHER_FORMATS = re.compile(r"\.(hcl|backend)$|(backend|state).*\.(conf|config|cfg|json|txt)$")
+"""Other names of argument files, such as `prod.hcl` or `backend-dev.conf`."""
 _OTHER_TOOLS = re.compile(r"(^|/)(\.[^/]*|terragrunt[^/]*)$|\.(pkr|pkrvars|tftest|tofutest|nomad|tm|tf|tofu)\.\w+$")
+"""The exceptions to `_OTHER_FORMATS`, such as `.tflint.hcl`, `terragrunt.hcl` or `image.pkr.hcl`."""
 _UNSUPPORTED = re.compile(r"[\\*?\[{=]|^!")
-"""A unit would read these characters as a glob or a template, and `-backend-config` as a setting."""
+"""In a path, a unit would read these characters as a glob or template. `-backend-config` reads `=` as a setting."""
 _NOT_DEPLOYED = SAMPLES | {"sample", "samples", "tests"}
 _ENVIRONMENT_INPUTS = ("env", "environment", "stage", "env_name", "environment_name")
 """The input variables whose value may be the environment's name."""
 
 
 def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[RootFacts]) -> Layout:
-    """Read the argument files and Atlantis projects of a repository with the given root modules."""
+    """Read the argument files and Atlantis projects. `roles` classifies every module directory, not only `roots`."""
     names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _is_candidate(path)}
     files = _argument_files(tree, roles, roots, names_by_path)
     atlantis_file = next(filter(tree.is_file, atlantis.FILE_NAMES), None)

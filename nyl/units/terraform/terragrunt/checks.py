@@ -1,4 +1,12 @@
-"""Check a Terragrunt unit's configuration in its checkout: its settings and withheld variables."""
+"""Check that nyl would deploy a Terragrunt unit in the same way as a manual `terragrunt apply`.
+
+nyl applies a saved plan in a temporary checkout, and passes only the environment variables that the unit lists.
+`spec_problems` and `config_problems` report the settings that would then behave differently. `withheld_by_terragrunt`
+reports the relevant *withheld* variables: those that the runner has, but the unit does not receive.
+
+`read_config` evaluates the configuration without Terragrunt. In its values, `ANY` is unknown text, `CLONE` is the
+checkout's absolute path, and `CHECKOUT_NAME` is text that is derived from that path.
+"""
 
 import os
 import posixpath
@@ -53,7 +61,7 @@ def spec_problems(spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def config_problems(config: TerragruntConfig, program: str) -> Iterator[tuple[str, str]]:
-    """Yield each setting with which nyl would apply something else than `terragrunt apply`, and its fix."""
+    """Yield each setting with which nyl would behave differently from `terragrunt apply`, and its fix."""
     binary = configured_program(config)
     if binary not in (None, program):
         yield f"`terraform_binary` is {binary}, but the unit's kind runs {program}", "change one of them"
@@ -83,6 +91,7 @@ def _extra_argument_problems(config: TerragruntConfig) -> Iterator[tuple[str, st
 
 
 def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
+    """Yield the location and description of each setting that depends on the checkout's name or path."""
 
     def has_checkout_name(value: Value) -> bool:
         return any(CHECKOUT_NAME in text for text in strings(value))
@@ -110,6 +119,7 @@ def _state_depends_on_path(backend: Value, settings: Iterable[tuple[Value, Value
     """Return whether the checkout's path selects the state, as in `key = "${get_terragrunt_dir()}/tfstate"`."""
     texts = ((str(name), text) for name, value in settings for text in options(value) if isinstance(text, str))
     for name, text in texts:
+        # A credentials file may be in the checkout. A local state must not be, but has a separate error.
         is_file = text.startswith(CLONE) and (backend == "local" or _FILE_SETTING.search(name))
         if CLONE in text and not is_file:
             return True
@@ -122,7 +132,10 @@ def is_apply_only(commands: Collection[str]) -> bool:
 
 
 def shared_variables(config: TerragruntConfig) -> list[str]:
-    """Return the input variables that `env_vars` sets for `plan` too. A value such as a token can differ each time."""
+    """Return the `TF_VAR_` variables that one `extra_arguments` block sets for both `plan` and `apply`.
+
+    nyl does not compare their values between the two commands, because a value such as a token can differ each time.
+    """
     blocks = (get for _, get in config.blocks("terraform", "extra_arguments"))
     shared = (
         get for get in blocks if (commands := set(strings(get("commands")))) >= {"plan", "apply"} or ANY in commands
@@ -141,7 +154,7 @@ def configured_program(config: TerragruntConfig) -> str | None:
 
 
 def program_in_variables(variables: Mapping[str, str]) -> tuple[str, str] | None:
-    """Return the variable that selects Terragrunt's tool, with `terraform` or `tofu`."""
+    """Return the variable that selects Terragrunt's tool and the tool's name, such as `("TG_TF_PATH", "tofu")`."""
     name = next(filter(variables.get, ("TG_TF_PATH", "TERRAGRUNT_TFPATH")), "")
     program = _program_at(variables.get(name, ""))
     return (name, program) if program else None

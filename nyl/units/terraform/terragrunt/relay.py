@@ -1,9 +1,18 @@
 """The program that Terragrunt runs in place of terraform or tofu. It runs the tool and records the call.
 
 Terragrunt can skip a command, ignore its errors or replace a dependency's outputs with mocks, and still exit with code
-0. The records show what happened. This file runs as a script and imports only the standard library. A shell script
-would drop inputs whose names contain a hyphen.
+0. The records show what happened. nyl starts this file with `--launch`, and it executes Terragrunt. Terragrunt then
+starts it again for each call of the tool:
+
+* The command that nyl requested, such as `plan`, is run and recorded in `call.json`. See `_run_requested`.
+* A dependency's outputs are read once, and recorded in `outputs-*`. See `_read_dependency`.
+* Any other call, including one from a hook, goes to the tool unchanged.
+
+This file runs as a script and imports only the standard library. A shell script would drop inputs whose names contain a
+hyphen.
 """
+
+# ruff: noqa: TID251 (a separate process)
 
 import json
 import os
@@ -20,6 +29,13 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 SETTINGS = "NYL_TERRAGRUNT"
+"""The environment variable with nyl's instructions, as a JSON object:
+
+* `tool`, `records` and `root`: the paths of the real tool, the directory for records, and the checkout.
+* `expected`: the words that identify the requested call, such as `["destroy"]`.
+* `command`: the subcommand to run for that call, such as `apply`. If it is null, the call is only recorded.
+* `saved_plan`: for an apply, the keyword arguments of `for_saved_plan`.
+"""
 UNIT_LIBRARY_PATH = "NYL_UNIT_LIBRARY_PATH"
 """Set if LD_LIBRARY_PATH was changed to start Python. Contains `=` and the unit's value, if the unit has one."""
 LAUNCH = "--launch"
@@ -35,6 +51,7 @@ _VAR_FILES = ("terraform.tfvars", "terraform.tfvars.json", "*.auto.tfvars", "*.a
 _TAKES_VALUE = re.compile(
     r"--?(backup|deprecation|json-into|lock-timeout|parallelism|replace|state(-out)?|(exclude|target|var)(-file)?)"
 )
+"""The options whose value can be a separate word, as in `-parallelism 2`."""
 _TOOL_STDOUT = 9
 """The descriptor on which the tool writes to nyl. The stdout of Terragrunt and its hooks goes to stderr."""
 
@@ -57,7 +74,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _restore_library_path() -> None:
-    """Keep Python's libraries from the tool and the hooks. Its OpenSSL could break `ssh`, for example."""
+    """Restore the unit's LD_LIBRARY_PATH for the tool and hooks. Python's OpenSSL could break `ssh`, for example."""
     saved = os.environ.pop(UNIT_LIBRARY_PATH, None)
     if saved:
         os.environ["LD_LIBRARY_PATH"] = saved.removeprefix("=")
@@ -82,7 +99,8 @@ def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
     if call["unplanned"]:
         return 1
     argv = [settings["tool"], command, *call["arguments"]]
-    # nyl signals the whole process group. Passing on Terragrunt's copy would make the tool exit without saving state.
+    # nyl signals the whole process group, including the tool. Terragrunt also forwards the signal to this process.
+    # Passing that on as a second signal would make the tool exit without saving state.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: None)
     status = subprocess.call(argv, stdout=_TOOL_STDOUT, env=call["variables"]) if command else 0
@@ -93,9 +111,10 @@ def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
 
 
 def copy_plan(arguments: list[str], directory: Path, root: Path) -> None:
-    """Copy the saved plan to the `-out` path from `extra_arguments`, which nyl's overrides, so that hooks find it.
+    """Copy the saved plan to each `-out` path from `extra_arguments`, so that hooks find it there.
 
-    A path outside the checkout is skipped, because a plan contains secrets and could be applied later.
+    The tool writes only to the last `-out`, which is nyl's. A path outside the checkout is skipped, because a plan
+    contains secrets and could be applied later.
     """
     joined = (f"{word}={value}" if word in ("-out", "--out") else word for word, value in pairwise([*arguments, ""]))
     paths = [directory / word.partition("=")[2] for word in joined if word.startswith(("-out=", "--out="))]
@@ -106,6 +125,7 @@ def copy_plan(arguments: list[str], directory: Path, root: Path) -> None:
 
 
 def _describe(arguments: list[str], root: str) -> dict[str, Any]:
+    """Return the record of a call. `status` becomes the tool's exit code, and `for_saved_plan` fills `unplanned`."""
     directory = Path.cwd()
     files = (file for pattern in _VAR_FILES for file in directory.glob(pattern) if file.is_file())
     return {
@@ -129,12 +149,14 @@ def with_relative_paths(variables: Mapping[str, str], root: str, directory: str)
 def for_saved_plan(
     call: Mapping[str, Any], plan: Mapping[str, Any], *, is_teardown: bool, shared: list[str], options: list[str]
 ) -> dict[str, Any]:
-    """Return the call with the plan's variables. Its `unplanned` lists the settings that the plan did not have.
+    """Check the record of an apply against that of its plan, and return it with the plan's input variables.
 
-    `shared` are the variables that one expression sets for both commands, and `options` those that affect a plan.
+    The result's `unplanned` lists the settings that differ, which stop the apply. The variables in `shared` may differ,
+    because one expression sets them for both commands. `options` are the options to compare, such as `target`.
     """
     inputs = _inputs(call)
     planned = _inputs(plan)
+    # For a saved plan, Terragrunt removes the `-var` of `-var a=1` but leaves `a=1`, which must be removed too.
     *words, plan_file = call["arguments"]
     kept = [word for before, word in pairwise(["", *words]) if word.startswith("-") or _TAKES_VALUE.fullmatch(before)]
     unplanned = [name for name in sorted({*inputs, *planned} - {*shared}) if inputs.get(name) != planned.get(name)]
@@ -145,6 +167,7 @@ def for_saved_plan(
         if _option_values(call, "apply", name) - _option_values(plan, "plan", name):
             unplanned.append(f"`-{name}` in TF_CLI_ARGS")
     variables = {name: value for name, value in call["variables"].items() if name not in inputs} | planned
+    # A teardown is never stopped: its deployed configuration cannot be edited, and its plan has the deployed variables.
     return {
         **call,
         "arguments": [*kept, plan_file],
@@ -168,7 +191,8 @@ def _read_dependency(settings: dict[str, Any], arguments: list[str]) -> int:
     """Read each dependency's outputs once, so that `init`, `plan` and `apply` use the same values."""
     directory = Path.cwd()
     unit = str(directory).rpartition(f"/{CACHE}/")[0] or str(directory)
-    # A directory directly in the cache is temporary. A deeper one may be in a `download_dir` that units share.
+    # A directory directly in the cache is temporary, so the unit identifies the dependency. A deeper directory is the
+    # key itself: it may be in a `download_dir` that several units share, so `unit` could be the same for all of them.
     key = sha256(os.fsencode(unit if directory.parent.name == CACHE else directory)).hexdigest()
     file = Path(settings["records"], OUTPUTS + key)
     if arguments[:2] == _DEPENDENCY_INIT:

@@ -1,5 +1,9 @@
 """Run a unit's `init`, `plan` and `apply` through Terragrunt.
 
+Terragrunt does not start the *tool*, terraform or tofu, directly. It starts nyl's *relay* script, which runs the tool
+and records the call: its directory, arguments, environment and exit status. The record shows whether the tool ran at
+all, and whether a failure was the tool's or Terragrunt's. After a failed `run`, call `tidy` and then `failure`.
+
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
 that Terragrunt gave it last. They trigger no hooks and read no dependencies.
 """
@@ -64,7 +68,10 @@ _Run = Callable[[NativeCommand], ToolResult]
 
 
 class TerragruntSession:
-    """The Terragrunt commands of one operation on the unit in `directory`. Raises TerraformError or OSError."""
+    """The Terragrunt commands of one operation on the unit in `directory`.
+
+    The constructor checks the configuration and installs the relay. It raises TerraformError or OSError.
+    """
 
     def __init__(self, unit: ResolvedUnit, context: ExecutionContext, binary: Binary, directory: Path) -> None:
         self._context = context
@@ -82,7 +89,7 @@ class TerragruntSession:
             raise TerraformError(f"{problem}; {fix}", FailureCategory.START)  # only the first is reported
         self._terragrunt = find_terragrunt(context, directory)
         self.folder = directory
-        """The directory in which Terragrunt last ran the tool."""
+        """The directory in which Terragrunt last ran the tool, which can be a copy of the module in its cache."""
         self.variables: Mapping[str, str] = {}
         """The environment of that call, with the unit's inputs."""
         self.var_options: tuple[str, ...] = ()
@@ -91,7 +98,7 @@ class TerragruntSession:
         self._terragrunt_failed = False
         """Whether the last command failed in Terragrunt or a hook, and not in the tool."""
         self._relay = self._records / binary.program
-        # As variables, these would also reach a Terragrunt that a hook or a provisioner runs.
+        # Unlike options, environment variables would also reach a Terragrunt that a hook or provisioner runs.
         paths = {"tf-path": self._relay, "working-dir": directory, "download-dir": directory / relay.CACHE}
         self._options = [f"--{name}={path}" for name, path in paths.items()]
         self.mocks = MockFiles(self.config, self._root, context)
@@ -103,14 +110,17 @@ class TerragruntSession:
         if command == "plan":
             self._is_destroying = "-destroy" in rest
         elif command == "apply":
+            # Terragrunt does not override these variables, so an input such as `timestamp()` still matches the plan.
             planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
             variables = {**variables, **planned_inputs}
+        # In a teardown, Terragrunt runs the hooks and checks of `destroy`, while the tool applies the saved plan.
         terragrunt_command = "destroy" if command == "apply" and self._is_destroying else command
         previous_workspace = self._workspace
         relay_settings = {"saved_plan": self._saved_plan_settings()} if command == "apply" else {}
         result, call = self._call(run, self._command([terragrunt_command, *rest], variables, command, **relay_settings))
         if command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
-            # Mocks are often allowed for `plan` but not for `init`. Terragrunt's automatic `init` can still use them.
+            # Terragrunt read a dependency, and failed before `init`. Mocks are often allowed only for `plan`, so
+            # request `plan`: Terragrunt runs `init` automatically, and the relay skips the plan itself.
             result, call = self._call(run, self._command(["plan"], variables, None))
         if result.exit_code is None or result.timed_out or result.cancelled:
             return result
@@ -192,7 +202,10 @@ class TerragruntSession:
             )
 
     def dependency_states(self) -> Iterator[Mapping[str, Any]]:
-        """Yield the outputs that Terragrunt has read, in the format of a state. Inputs lose their sensitive marks."""
+        """Yield each dependency's outputs that Terragrunt has read, in the format of a Terraform state.
+
+        The caller masks the sensitive ones, because they lose that mark when Terragrunt passes them as inputs.
+        """
         yield from ({"outputs": outputs} for outputs in self._dependency_outputs().values())
 
     @property
@@ -214,10 +227,10 @@ class TerragruntSession:
     def _command(
         self, arguments: Sequence[str], variables: Mapping[str, str], command: str | None, **relay_settings: Any
     ) -> NativeCommand:
-        """Build a Terragrunt command for which the relay runs the tool's `command`, or only records the call."""
+        """Build `terragrunt run -- ARGUMENTS`. The relay runs the tool's `command`, unless that is None."""
         environment = {**self._context.variables, **variables}
         settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
-        # Terragrunt may also run a plain `init` for a dependency.
+        # The relay recognizes nyl's call by these words. Terragrunt may also run a plain `init` for a dependency.
         expected = arguments[: 2 if command == "init" else 1]
         added = {
             relay.SETTINGS: json.dumps({**settings, **relay_settings, "expected": expected, "command": command}),
@@ -238,6 +251,7 @@ class TerragruntSession:
         return NativeCommand(argv, {**variables, **_SETTINGS, **added}, self._directory)
 
     def _call(self, run: _Run, command: NativeCommand) -> tuple[ToolResult, Mapping[str, Any] | None]:
+        """Run a command, and return its result with the relay's record, or None if Terragrunt never called the tool."""
         file = self._records / relay.CALL
         file.unlink(missing_ok=True)
         result = run(command)
@@ -249,6 +263,7 @@ class TerragruntSession:
         return result, None
 
     def _record_plan(self, passed: Sequence[str], requested: Sequence[str]) -> None:
+        """Set `var_options` from the arguments that Terragrunt added, and reject those that change the plan's mode."""
         extra = [word for word in passed if word not in requested]
         for option in ("destroy", "refresh-only"):
             if options_in(" ".join(word for word in extra if word.lstrip("-").startswith(option))).get(option):
@@ -271,6 +286,8 @@ class TerragruntSession:
         """Return a result whose last lines have paths from the repository root, and each error only once."""
         lines = [line.replace(f"{self._root}/", "") for line in result.last_lines]
         end = next((index for index, line in enumerate(lines) if _SUMMARY.match(line)), len(lines))
+        # Drop Terragrunt's summary if it repeats the tool's error: it quotes the command line, which can contain the
+        # backend's password. Keep it after a hook's plain error, because only the summary identifies the hook.
         error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS
         is_repeated = any(line.startswith(error_starts) for line in lines[:end])
         return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
@@ -298,6 +315,7 @@ def install_python(command: Path) -> None:
     if libraries is None or bash is None:
         command.symlink_to(python)
         return
+    # A moved Python needs LD_LIBRARY_PATH. The script saves the unit's value, which the relay restores.
     # Unlike sh, Bash keeps variables with a hyphen in their name. With -p, it ignores BASH_ENV.
     script = (
         f"#!{bash} -p\n"
@@ -310,7 +328,7 @@ def install_python(command: Path) -> None:
 
 
 def _moved_libraries() -> Path | None:
-    """Return libpython's directory if Python was built for another, like setup-python's on a self-hosted runner."""
+    """Return libpython's directory if Python was moved after its build, as by setup-python on a self-hosted runner."""
     libraries = Path(sys.base_prefix, "lib").resolve()
     built_for = Path(sysconfig.get_config_var("LIBDIR") or libraries).resolve()
     if libraries != built_for and any(libraries.glob("libpython*.so*")):
@@ -319,6 +337,7 @@ def _moved_libraries() -> Path | None:
 
 
 def _before_any_effect(message: str) -> TerraformError:
+    """Return an error which reports that no resource was changed."""
     error = TerraformError(message)
     error.started = False
     return error

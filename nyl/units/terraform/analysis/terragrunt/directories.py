@@ -1,4 +1,11 @@
-"""Find a repository's Terragrunt units, and the modules that they run, which `nyl discover` must not adopt."""
+"""Find a repository's Terragrunt units, and the modules that they run.
+
+If `live/app/terragrunt.hcl` has the source `../../modules/app`, `nyl discover` must adopt `live/app`, which
+`unit_directories` returns. It must not adopt `modules/app`, which `wrapped_directories` returns.
+
+A stack file generates units by copying *templates*: the directories in its blocks' `source`. `stack_units` lists the
+generated directories, and `missing_stack_units` finds those without a nyl unit. `files` are the repository's paths.
+"""
 
 import posixpath
 from collections.abc import Collection, Iterator, Sequence
@@ -29,6 +36,7 @@ def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
     """Return the directories in which Terragrunt runs, without those whose file only configures other units."""
     configs = _configs(tree, files)
     included = {path for config in configs for path in config.includes}
+    # If `dev/clone` includes the file of `dev/base`, any `run --all` that finds `dev/clone` also runs `dev/base`.
     included_by_sibling = {
         path for config in configs for path in config.includes if _grandparent(path) == _grandparent(config.path)
     }
@@ -66,22 +74,26 @@ def stack_units(tree: SourceTree, files: Sequence[str]) -> list[StackUnit]:
 
 
 def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: Collection[str]) -> list[str]:
-    """Return the directories that a stack file generates, without those in `declared`, which have a unit."""
+    """Return the directories that a stack file generates, except `declared`, for which nyl already has a unit."""
     missing = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
-    # If a block's exact directory is unknown, any unit that belongs to no other block may be its own.
+    # For some blocks, only a parent of the directory is known. A nyl unit under that parent counts for such a block,
+    # unless it matches another block exactly.
     unmatched = set(declared) - {unit.directory for unit in units}
     return sorted(each for each in missing if not any(PurePosixPath(path).is_relative_to(each) for path in unmatched))
 
 
 def wrapped_directories(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
-    """Yield the directories of the local modules and stack templates that Terragrunt runs."""
+    """Yield the directory of each local module or template that Terragrunt runs, or None if it is not in the tree."""
     for config in _configs(tree, files):
         yield from _local_directories(tree, config.sources)
     yield from _stack_templates(tree, files)
 
 
 def source_suffixes(tree: SourceTree, files: Sequence[str]) -> set[str]:
-    """Return the trailing paths of all text in `source` expressions: `a/b` and `b` for `"${local.url}//a/b?ref=v1"`."""
+    """Return the directories that `source` expressions may refer to, even if they cannot be evaluated.
+
+    These are the trailing parts of their literal text: `a/b` and `b` for `"${local.url}//a/b?ref=v1"`.
+    """
     parsed = parse_files(tree, (path for path in files if path.endswith(".hcl")), "hcl")
     texts = {text for file in parsed.values() for source in _sources(file) for text in _literals(source)}
     paths = (PurePosixPath(text.partition("?")[0].strip("/")).parts for text in texts)
@@ -93,7 +105,7 @@ def _stack(tree: SourceTree, directory: str) -> TerragruntConfig:
 
 
 def _stack_units(tree: SourceTree, source: str, target: str, outer_files: tuple[str, ...]) -> Iterator[StackUnit]:
-    """Yield the units of the stack file in `source`, which Terragrunt reads in `target`."""
+    """Yield the units of the stack file in `source`. Terragrunt copies a nested one to `target`, and runs it there."""
     stack = _stack(tree, source)
     files = (*outer_files, stack.path)
     if stack.syntax_errors:
