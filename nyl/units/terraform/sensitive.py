@@ -23,11 +23,11 @@ from nyl.units.terraform.workdir import Workdir
 
 _SHORTEST = 6
 """Shorter values, such as `1`, `true` and `admin`, also occur in unrelated text."""
-_EVERYONE = "0.0.0.0/0"
-"""A sensitive output such as `module.eks` contains it, but a reviewer must see a rule that opens to everyone."""
+_ANY_ADDRESS = "0.0.0.0/0"
+"""Never masked, even as part of a sensitive output, because a reviewer must see a rule that opens to everyone."""
 _NAMES = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
 """An attribute's name, or a block's type and labels."""
-_COPIES_INPUT = "terraform_data"
+_TERRAFORM_DATA = "terraform_data"
 _REMOTE_STATE = "terraform_remote_state"
 _DEFERRED_READ = b'<= data "terraform_remote_state"'
 _UNKNOWN_INPUT = re.compile(rb"^ {6}[+~] input += (?:.*\n+ {8})*?.*\(known after apply\)", re.MULTILINE)
@@ -87,7 +87,7 @@ class HeldOutput:
         self._progress = Transcript(self._shown, context.masker)
         try:
             yield
-        except TerraformError:  # after a timeout or cancellation, no command can read the state
+        except TerraformError:
             if self._errors:
                 self._shown(_ERRORS_WITHHELD)
             raise
@@ -151,13 +151,13 @@ def mask_variables(workdir: Workdir) -> None:
     for name in values:
         if (text := workdir.environment.get(f"TF_VAR_{name}")) is not None:
             is_collection = text.lstrip().startswith(("[", "{"))
-            values[name] = [text, assignments("value", f"value = {text}".encode()) if is_collection else None]
+            members = assignments("value", f"value = {text}".encode()) if is_collection else None
+            values[name] = [text, members]
     for file in variable_files(workdir) if values else ():
         with suppress(OSError, ValueError):  # the tool reports an unreadable file
-            values |= {
-                name: value for name, value in assignments(file.name, file.read_bytes()).items() if name in values
-            }
-    _mask(workdir, values.values(), ())
+            assigned = assignments(file.name, file.read_bytes())
+            values |= {name: value for name, value in assigned.items() if name in values}
+    _mask(workdir, values.values(), copied=())
 
 
 def mask_state(workdir: Workdir, state: Mapping[str, Any]) -> None:
@@ -168,7 +168,7 @@ def mask_state(workdir: Workdir, state: Mapping[str, Any]) -> None:
         for instance in resource.get("instances", ()):
             paths = instance.get("sensitive_attributes") or ()
             marked = (_follow(instance.get("attributes"), path) for path in paths)
-            (copied if resource.get("type") == _COPIES_INPUT else values).extend(marked)
+            (copied if resource.get("type") == _TERRAFORM_DATA else values).extend(marked)
             if resource.get("type") == _REMOTE_STATE:
                 values.extend(_sensitive_remote_outputs(workdir, instance.get("attributes")))
     _mask(workdir, values, copied)
@@ -180,7 +180,7 @@ def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
     values = [each for name, each in plan.get("variables", {}).items() if declared.get(name, {}).get("sensitive")]
     copied: list[Any] = []
     for resource in (*plan.get("resource_changes", ()), *plan.get("resource_drift", ())):
-        (copied if resource.get("type") == _COPIES_INPUT else values).extend(_marked_sides(resource["change"]))
+        (copied if resource.get("type") == _TERRAFORM_DATA else values).extend(_marked_sides(resource["change"]))
     for change in plan.get("output_changes", {}).values():
         values.extend(_marked_sides(change))
     for invocation in plan.get("action_invocations") or ():
@@ -217,27 +217,37 @@ def _show(output: bytes, sink: Sink, masker: Masker) -> None:
 def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> None:
     """Mask values in text. Those in `copied` also stay out of outputs, because the tool loses track of them."""
     context = workdir.context
-    unit = workdir.unit
-    hidden = set(_texts(list(values)))
-    secret = set(_texts(list(copied)))
-    if not hidden and not secret:
+    display_only = set(_texts(list(values)))
+    secrets = set(_texts(list(copied)))
+    if not display_only and not secrets:
         return
-    declared = b" ".join(name for text in workdir.module_texts.values() for name in _NAMES.findall(text))
-    names = f"{unit.environment} {unit.name} {_EVERYONE} {declared.decode()}"
-    hidden, secret = ({text for text in texts if text not in names} for texts in (hidden, secret))
+    public = _public_text(workdir)
+    display_only = {text for text in display_only if text not in public}
+    secrets = {text for text in secrets if text not in public}
     # A word, or a value that the module itself contains, can appear in an output without being a copy.
     source = b"\n".join(workdir.module_texts.values()).decode(errors="replace")
-    ordinary = {text for text in secret if text.isalpha() or source.count(text) > source.count(f'sensitive("{text}")')}
-    hidden = hidden | ordinary
-    secret = secret - ordinary
+    coincidental = {text for text in secrets if _may_occur_by_chance(text, source)}
+    display_only |= coincidental
+    secrets -= coincidental
     if not isinstance(context, UnitContext):
-        for text in hidden | secret:
+        for text in display_only | secrets:
             context.mask(text)
         return
     masker = context.masker if isinstance(context.masker, DisplayMasker) else DisplayMasker(context.masker)
-    masker.hide(*hidden)
-    masker.add(*secret)
+    masker.hide(*display_only)
+    masker.add(*secrets)
     context.masker = masker
+
+
+def _public_text(workdir: Workdir) -> str:
+    """Join the names of the environment, the unit, and the module's blocks and attributes. No part of it is masked."""
+    declared = b" ".join(name for text in workdir.module_texts.values() for name in _NAMES.findall(text))
+    return f"{workdir.unit.environment} {workdir.unit.name} {_ANY_ADDRESS} {declared.decode()}"
+
+
+def _may_occur_by_chance(text: str, module_source: str) -> bool:
+    """An output can contain a plain word, or text that the module has outside `sensitive()`, without being a copy."""
+    return text.isalpha() or module_source.count(text) > module_source.count(f'sensitive("{text}")')
 
 
 def _texts(value: Any) -> Iterator[str]:
@@ -247,9 +257,11 @@ def _texts(value: Any) -> Iterator[str]:
             yield from _texts(item)
     elif isinstance(value, str | int | float):
         lines = [line.strip() for line in str(value).splitlines() if line.strip()]
-        long = [line for line in lines if len(line) >= _SHORTEST]
-        # The masker also masks each line of a value separately.
-        yield from [str(value)] if long and long == lines else long
+        long_lines = [line for line in lines if len(line) >= _SHORTEST]
+        if lines and long_lines == lines:
+            yield str(value)
+        else:
+            yield from long_lines
 
 
 def _marked_sides(change: Mapping[str, Any]) -> Iterator[Any]:

@@ -43,11 +43,11 @@ def diagnose_failure(
     The backend usually fails first and hides all other errors, so this validates the module without it. `has_module` is
     false if the plan failed before the module's directory was ready.
     """
-    failed = error.without_effect
+    failed = error.without_effect  # the outcome of an operation that changed no resources
     if failed.category is not FailureCategory.EXECUTION:
         return failed
-    is_own_check = has_module and error.exit_code is None
-    if is_own_check:
+    is_rejected_by_nyl = error.exit_code is None  # one of nyl's checks failed, and not a command
+    if has_module and is_rejected_by_nyl:
         return replace(failed, category=FailureCategory.START)
     return module_error(program, unit, context, awaits_producer=False) or failed
 
@@ -56,7 +56,7 @@ def module_error(
     program: str, unit: ResolvedUnit, context: ExecutionContext, *, awaits_producer: bool
 ) -> Failed | None:
     """Validate a module without its backend. Returns None if it is valid or cannot be validated here."""
-    how = Preparation(Purpose.VALIDATE, mask_variables)
+    how = Preparation(Purpose.VALIDATE, before_init=mask_variables)
     # Terragrunt's hooks may build files before `plan`.
     may_lack_files = awaits_producer or bool(unit.spec.get("terragrunt"))
     with suppress(TerraformError, OSError, ValueError, KeyError), open_workdir(program, unit, context, how) as workdir:
@@ -87,7 +87,7 @@ def _init_error(workdir: Workdir) -> Failed | None:
         with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=False) as cache:
             result = workdir.with_variables(**cache).run("init", "-backend=false", "-input=false", "-no-color")
             if result.exit_code != 0:
-                raise workdir.failed("init", result)  # discards incomplete downloads
+                raise workdir.failed("init", result)  # raised here so that the cache discards incomplete downloads
     except TerraformError as error:
         failed = error.without_effect
         unwrapped = " ".join(failed.detail.split())
@@ -98,7 +98,8 @@ def _init_error(workdir: Workdir) -> Failed | None:
 
 def _validation_error(workdir: Workdir, *, may_lack_files: bool) -> Failed | None:
     if session := workdir.terragrunt:
-        if not session.variables:
+        has_run_tool = bool(session.variables)
+        if not has_run_tool:
             return None  # Terragrunt failed before it ran the tool, so the module lacks its generated files.
         workdir = replace(workdir, folder=session.folder)
         mask_variables(workdir)

@@ -41,18 +41,17 @@ def check_withheld_inputs(
     context = workdir.context
     if not isinstance(context, UnitContext):
         return
-    exported = {
-        name.removeprefix(_PREFIX): text
-        for name, text in context.runner_variables.items()
-        if text and name.startswith(_PREFIX) and name in context.withheld
-    }
+    exported: dict[str, str] = {}
+    for name, text in context.runner_variables.items():
+        if text and name.startswith(_PREFIX) and name in context.withheld:
+            exported[name.removeprefix(_PREFIX)] = text
     if not exported:
         return
     effective = set(declared()).intersection(exported).difference(_overridden(workdir))
     if not effective:
         return
     withheld = {name: exported[name] for name in effective}
-    has_receipt = context.receipt.secret_variables is not None
+    has_receipt = context.receipt.secret_variables is not None  # the field is None only without a receipt
     if reason := reason_to_stop(json.loads(plan_json()), withheld, has_receipt=has_receipt):
         raise TerraformError(reason, FailureCategory.VARIABLES)
 

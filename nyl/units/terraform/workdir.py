@@ -196,7 +196,7 @@ class Workdir(Struct, frozen=True, dict=True):
                 result = self.terragrunt.run(argv[1:], self.variables, start)
             else:
                 result = start(NativeCommand(argv, self._direct_variables, self.folder))
-        if arguments[0] == "apply":  # provisioners
+        if arguments[0] == "apply":  # a provisioner may have left processes running
             warn_about_killed_processes(self.context, self.binary.program, result)
         return self._check_result(result)
 
@@ -254,11 +254,12 @@ class Workdir(Struct, frozen=True, dict=True):
         return error
 
     def _tool_error(self, command: str, result: ToolResult) -> TerraformError:
-        lines = dropwhile(lambda line: not line.startswith("Error: ") or _PREAMBLE in line, result.last_lines)
-        plain = dropwhile(lambda line: not _PLAIN_ERROR.match(line), result.last_lines)
-        errors = "\n".join(lines) or "\n".join(plain)
+        diagnostics = dropwhile(lambda line: not line.startswith("Error: ") or _PREAMBLE in line, result.last_lines)
+        plain_errors = dropwhile(lambda line: not _PLAIN_ERROR.match(line), result.last_lines)
+        errors = "\n".join(diagnostics) or "\n".join(plain_errors)
         summary, _, rest = errors.removeprefix("Error: ").partition("\n")
-        if location := _LOCATION.search(re.split(r"(?m)^(?:Error|Warning): ", rest)[0]):
+        first_error_body = re.split(r"(?m)^(?:Error|Warning): ", rest)[0]
+        if location := _LOCATION.search(first_error_body):
             summary += f" ({location[1]})"
         message = f"{self.binary.program} {command} exited with code {result.exit_code}"
         return TerraformError(
@@ -278,9 +279,11 @@ class Workdir(Struct, frozen=True, dict=True):
             return arguments
         start = next((index for index, word in enumerate(arguments) if not word.startswith("-")), 0)
         texts = self.module_texts.values()
-        command = var_command(self.binary.program, tuple(arguments[start:]), texts, lambda: self.version)
-        end = start + len(command)
-        return [*arguments[:end], *self.var_options, *arguments[end:]] if command else arguments
+        subcommand = var_command(self.binary.program, tuple(arguments[start:]), texts, lambda: self.version)
+        if not subcommand:
+            return arguments
+        end = start + len(subcommand)
+        return [*arguments[:end], *self.var_options, *arguments[end:]]
 
     def _check_result(self, result: ToolResult) -> ToolResult:
         reason = interruption_reason(self.binary.program, result, self.unit.timeout)
@@ -393,12 +396,12 @@ def _prepare(
         how.before_init(workdir)
     if how.purpose is Purpose.VALIDATE:
         return workdir
-    locked = locked_providers(directory)
+    locked_before_init = locked_providers(directory)
     # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts.
     may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
-    workdir = _initialized(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
+    workdir = _run_init(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, unit.spec.get("backendType"))
-    _warn_unpinned(workdir, locked)
+    _warn_unpinned(workdir, locked_before_init)
     if workdir.workspace_exists and _lacks_workspace(workdir):
         workdir = _without_backend(workdir)
     if not workdir.workspace_exists:
@@ -419,43 +422,46 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     if not how.keeps_mocks:
         cleanup.callback(session.mocks.restore)
         session.mocks.remove()
-    locked = locked_providers(workdir.folder)
+    locked_before_init = locked_providers(workdir.folder)
     # A hook may select another workspace, whose state exists.
     may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
     workdir = replace(workdir, terragrunt=session)
-    workdir = _initialized(workdir, exclusive=session.config.backend[0] == "pg", may_lack_state=may_lack_state)
+    backend_type = session.config.backend[0]
+    workdir = _run_init(workdir, exclusive=backend_type == "pg", may_lack_state=may_lack_state)
     if how.before_init is not None:
         how.before_init(workdir)
     if workdir.workspace_exists:
         session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
     else:
         _use_scratch_state(workdir)
-    _warn_unpinned(workdir, locked)
+    _warn_unpinned(workdir, locked_before_init)
     return workdir
 
 
-def _initialized(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Workdir:
+def _run_init(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Workdir:
+    """Run `init` with the shared plugin cache. With `exclusive`, it locks the cache, so that other units wait."""
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
-        workdir, result = _init_with_fallback(workdir.with_variables(**variables))
+        workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
         if may_lack_state and _lacks_state(workdir, result):
             show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
-            # `init` stopped before it installed the providers.
-            workdir, result = _init_with_fallback(_without_backend(_assembled(workdir)), "-backend=false")
+            workdir = _without_backend(_in_init_directory(workdir))
+            workdir, result = _init_with_cache_fallback(workdir, "-backend=false")
         if result.exit_code != 0:
             raise _init_failure(workdir, result)
-    return _assembled(workdir)
+    return _in_init_directory(workdir)
 
 
-def _assembled(workdir: Workdir) -> Workdir:
-    """Return the working directory in which `init` ran. With Terragrunt, it is in the cache."""
+def _in_init_directory(workdir: Workdir) -> Workdir:
+    """Return the working directory in which `init` ran. With Terragrunt, it is in Terragrunt's cache."""
     if workdir.terragrunt is None:
         return workdir
     folder = workdir.terragrunt.folder
     return replace(workdir, folder=folder, data=folder / workdir.environment["TF_DATA_DIR"])
 
 
-def _init_with_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
+def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
+    """Run `init`, and repeat it with an empty plugin cache after a checksum error."""
     result = _init_any_workspace(workdir, *arguments)
     if result.exit_code != 0 and any("checksum" in line for line in result.last_lines):
         # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
@@ -473,16 +479,19 @@ def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     """
     if not _declares_workspace(workdir):
         return workdir.init(*arguments)
-    first = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
-    if first.exit_code == 0 or any("provider" in line for line in first.last_lines if line.startswith("Error: ")):
-        return first
-    second = workdir.init(*arguments)
-    if second.exit_code == 0:
-        return second
-    # If only the default workspace lacks a state, its error would hide why the unit's state cannot be read.
-    if cannot_create_state(first) and not _lacks_workspace(workdir):
-        return second
-    return first
+    in_default = workdir.with_variables(TF_WORKSPACE="").init(*arguments)
+    if in_default.exit_code == 0 or _is_provider_error(in_default):
+        return in_default
+    in_declared = workdir.init(*arguments)
+    if in_declared.exit_code == 0:
+        return in_declared
+    if cannot_create_state(in_default) and not _lacks_workspace(workdir):
+        return in_declared
+    return in_default
+
+
+def _is_provider_error(result: ToolResult) -> bool:
+    return any("provider" in line for line in result.last_lines if line.startswith("Error: "))
 
 
 def _init_failure(workdir: Workdir, result: ToolResult) -> TerraformError:
@@ -522,7 +531,6 @@ def _without_backend(workdir: Workdir) -> Workdir:
 
 
 def _use_scratch_state(workdir: Workdir) -> None:
-    """Switch to an empty local state. Most backends create a workspace as soon as any command reads it."""
     write_backend_block(workdir.folder / _SCRATCH_FILE, "local")
     scratch = workdir.place("workspaces")
     (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
@@ -533,11 +541,11 @@ def _use_scratch_state(workdir: Workdir) -> None:
             raise workdir.failed("init", result)
 
 
-def _warn_unpinned(workdir: Workdir, locked: frozenset[str]) -> None:
+def _warn_unpinned(workdir: Workdir, locked_before_init: frozenset[str]) -> None:
     spec = workdir.unit.spec
     warn = workdir.context.warn
     program = "terragrunt" if workdir.terragrunt else workdir.binary.program
-    if unlocked := sorted(locked_providers(workdir.folder) - locked):
+    if unlocked := sorted(locked_providers(workdir.folder) - locked_before_init):
         warn(
             f"Providers that are not in {LOCK_FILE} can change version between runs: {', '.join(unlocked)}.",
             f"run `{program} init` in {spec['source']['path']} and commit {LOCK_FILE}",

@@ -87,7 +87,7 @@ class Module(Struct, frozen=True):
     def backend(self) -> BlockSettings | None:
         """The backend, named after its type; a `cloud` block is named `cloud`."""
         blocks = [nested for block in self.of_type("terraform") for nested in block.nested("backend", "cloud")]
-        return _declaration(blocks[-1]) if blocks else None
+        return _block_settings(blocks[-1]) if blocks else None
 
     @property
     def variables(self) -> dict[str, BlockSettings]:
@@ -102,7 +102,7 @@ class Module(Struct, frozen=True):
     @property
     def providers(self) -> list[BlockSettings]:
         """The `provider` blocks."""
-        return [_declaration(block) for block in self.of_type("provider")]
+        return [_block_settings(block) for block in self.of_type("provider")]
 
     @property
     def calls(self) -> dict[str, BlockSettings]:
@@ -168,7 +168,7 @@ def is_local_source(source: object) -> bool:
 
 def constant(expression: Expression) -> Any:
     """Return the value of an expression, with `UNKNOWN` in place of each part that is not a literal."""
-    kind, detail, *operands = expression
+    kind, detail, *operands = expression  # such as `("literal", 3)` or `("map", None, key, value, key, value)`
     if kind == "literal":
         return detail
     if kind == "list":
@@ -205,7 +205,7 @@ def read_backend_files(tree: SourceTree, paths: Iterable[str]) -> dict[str, Any]
         file = parse_files(tree, [path], "json-values" if path.endswith(".json") else "hcl").get(path)
         if file is None or file.nested(SYNTAX_ERROR):
             return None
-        settings |= _declaration(file).settings
+        settings |= _block_settings(file).settings
     return settings
 
 
@@ -214,12 +214,13 @@ class RootVariables:
 
     def __init__(self, spec: Mapping[str, Any], var_files: Iterable[tuple[SourceTree, str]]) -> None:
         self._spec = spec
-        self._layers: list[Value] = []
+        self._file_values: list[Value] = []
         for tree, path in var_files:
             for file in parse_files(tree, [path], "json-values" if path.endswith(".json") else "hcl").values():
                 values = {name: _value(constant(expression)) for name, expression in file.attributes.items()}
-                self._layers.append(ANY if file.blocks else values)
-        self._layers.append(_value(spec.get("variables", {})))
+                is_invalid = bool(file.blocks)  # a syntax error also appears as a block
+                self._file_values.append(ANY if is_invalid else values)
+        self._spec_values = _value(spec.get("variables", {}))
 
     @property
     def workspace(self) -> Value:
@@ -234,27 +235,32 @@ class RootVariables:
     def value(self, name: str, default: Value) -> Value:
         """Return the value of an input variable."""
         value = self.environment(f"TF_VAR_{name}", default)
-        for layer in self._layers[:-1]:
+        for layer in self._file_values:
             value = _layered_value(value, layer, name)
         arguments = [self.environment(variable, "") for variable in ("TF_CLI_ARGS", "TF_CLI_ARGS_plan")]
-        if any(not isinstance(text, str) or ANY in text or "-var" in text for text in arguments):
+        if any(map(_may_set_variables, arguments)):
             value = either([value, ANY])
-        return _layered_value(value, self._layers[-1], name)
+        return _layered_value(value, self._spec_values, name)
 
     def environment(self, name: str, default: Value) -> Value:
         """Return the value of an environment variable."""
         env = self._spec.get("env", {})
         patterns = [pattern for field in ("passthrough", "optional", "secrets") for pattern in env.get(field, ())]
         values = _value(env.get("values", {}))
-        if values == ANY or any(fnmatchcase(name, pattern) for pattern in patterns):
-            default = either([default, ANY])
-        return default if values == ANY or values.get(name) is None else values[name]
+        if values == ANY:
+            return either([default, ANY])
+        if values.get(name) is not None:
+            return values[name]
+        if any(fnmatchcase(name, pattern) for pattern in patterns):
+            return either([default, ANY])
+        return default
 
 
 def _loaded_files(paths: Iterable[str], program: str) -> list[str]:
     visible = {path for path in paths if path.endswith(SUFFIXES) and not posixpath.basename(path).startswith(".")}
-    tofu = {path for path in visible if path.endswith((".tofu", ".tofu.json"))}
-    ignored = {".tf".join(path.rsplit(".tofu", 1)) for path in tofu} if program == "tofu" else tofu
+    tofu_files = {path for path in visible if path.endswith((".tofu", ".tofu.json"))}
+    replaced_files = {".tf".join(path.rsplit(".tofu", 1)) for path in tofu_files}
+    ignored = replaced_files if program == "tofu" else tofu_files
     return sorted(visible - ignored, key=lambda path: (_is_override(path), path))
 
 
@@ -319,14 +325,19 @@ def _layered_value(value: Value, layer: Value, name: str) -> Value:
     return either([value, ANY]) if layer == ANY else layer.get(name, value)
 
 
-def _declaration(block: HclBlock) -> BlockSettings:
+def _may_set_variables(cli_arguments: Value) -> bool:
+    is_unknown = not isinstance(cli_arguments, str) or ANY in cli_arguments
+    return is_unknown or "-var" in cli_arguments
+
+
+def _block_settings(block: HclBlock) -> BlockSettings:
     settings = {name: constant(expression) for name, expression in block.attributes.items()}
-    settings |= {nested.type: _declaration(nested).settings for nested in block.blocks}
+    settings |= {nested.type: _block_settings(nested).settings for nested in block.blocks}
     return BlockSettings(block.labels[-1] if block.labels else block.type, settings, block.location)
 
 
 def _by_name(blocks: Iterable[HclBlock]) -> dict[str, BlockSettings]:
-    return {declaration.name: declaration for declaration in map(_declaration, blocks)}
+    return {declaration.name: declaration for declaration in map(_block_settings, blocks)}
 
 
 def _uses_workspace(expression: Expression) -> bool:
@@ -342,4 +353,4 @@ def _expressions(blocks: Iterable[HclBlock]) -> Iterator[Expression]:
         yield from _expressions(block.blocks)
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # keeps the names of earlier releases, such as `Declaration`, importable

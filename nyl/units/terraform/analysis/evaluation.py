@@ -66,6 +66,7 @@ class Scope:
         self._blocks = {(block.type, *block.labels): block for block in module.blocks}
         self._locals = {name: block for block in module.of_type("locals") for name in block.attributes}
         self._values: dict[tuple[int, str], Value] = {}
+        self._variables: dict[str, Value] = {}
         self._children: dict[int, list[Scope]] = {}
         path = posixpath.relpath(f"/{module.directory}", f"/{reads.root}")
         self._names: Mapping[str, Value] = {
@@ -80,13 +81,14 @@ class Scope:
         """Evaluate an attribute of a top-level block, across all of the block's instances."""
         if block is None or name not in block.attributes:
             return ANY
-        if block.attributes[name][0] == "literal":  # the same in every instance
-            return block.attributes[name][1]
+        expression = block.attributes[name]
+        if expression[0] == "literal":  # the same in every instance
+            return expression[1]
         key = (id(block), name)
         if key not in self._values:
-            self._values[key] = ANY  # breaks reference cycles
+            self._values[key] = ANY  # the result of a reference cycle that leads back to this attribute
             frames = self.instances(block, Frame((block.location.file,)))
-            self._values[key] = either([self.evaluate(block.attributes[name], frame) for frame in frames])
+            self._values[key] = either([self.evaluate(expression, frame) for frame in frames])
         return self._values[key]
 
     def instances(self, block: HclBlock, frame: Frame) -> list[Frame]:
@@ -96,7 +98,9 @@ class Scope:
         name = "each"
         if block.type == "dynamic":
             name = str(block.attributes["iterator"][1]) if "iterator" in block.attributes else "".join(block.labels)
-        pairs = list(elements(self.evaluate(block.attributes["for_each"], frame))) or [(FAILURE, FAILURE)]
+        pairs = list(elements(self.evaluate(block.attributes["for_each"], frame)))
+        if not pairs:
+            pairs = [(FAILURE, FAILURE)]
         return [frame.bind({name: {"key": key, "value": value}}) for key, value in pairs]
 
     def children(self, call: HclBlock) -> list["Scope"]:
@@ -106,13 +110,15 @@ class Scope:
             return self.attribute(call, name) if name in call.attributes else default
 
         if id(call) not in self._children:
-            self._children[id(call)] = [
-                Scope(module, argument, self._workspace, self._reads, self._callers)
-                for source in options(self.attribute(call, "source"))
-                if is_local_source(source) or str(source).startswith(ANY)
-                for module in self._reads.modules(self.module.directory, source, call.location)
-                if module.directory not in self._callers
-            ]
+            children: list[Scope] = []
+            for source in options(self.attribute(call, "source")):
+                may_be_local = is_local_source(source) or str(source).startswith(ANY)
+                if not may_be_local:
+                    continue
+                for module in self._reads.modules(self.module.directory, source, call.location):
+                    if module.directory not in self._callers:
+                        children.append(Scope(module, argument, self._workspace, self._reads, self._callers))
+            self._children[id(call)] = children
         return self._children[id(call)]
 
     def evaluate(self, expression: Expression, frame: Frame) -> Value:
@@ -123,23 +129,22 @@ class Scope:
         if kind == "name":
             return self._name(detail, frame)
         if kind == "if":
-            condition = self.evaluate(operands[0], frame)
-            branches = [operands[1 if condition else 2]] if isinstance(condition, bool) else operands[1:]
+            condition, if_true, if_false = operands
+            outcome = self.evaluate(condition, frame)
+            branches = [if_true, if_false]
+            if isinstance(outcome, bool):
+                branches = [if_true if outcome else if_false]
             return either([self.evaluate(branch, frame) for branch in branches])
         if kind == "for":
             return self._loop(detail, operands, frame)
         if kind == "call":
-            return self._call(detail[0], detail[1], operands, frame)
-        values = [self.evaluate(operand, frame) for operand in operands]
-        if kind == "list":
-            return values
-        if kind == "map":
-            return make_map(zip(values[::2], values[1::2], strict=True))
-        function = lookup if kind == "get" else concatenate if kind == "template" else FUNCTIONS.get(detail)
-        return apply(function, *values) if function else ANY
+            function_name, line = detail
+            return self._call(function_name, line, operands, frame)
+        return _combine(kind, detail, [self.evaluate(operand, frame) for operand in operands])
 
     def _name(self, name: str, frame: Frame) -> Value:
-        if name in frame.names or len(frame.files) > 1:
+        is_in_template = len(frame.files) > 1  # a template sees only the variables that are passed to it
+        if name in frame.names or is_in_template:
             return frame.names.get(name, ANY)
         if name in ("terraform", "tofu"):
             workspace = self._workspace() if callable(self._workspace) else self._workspace
@@ -150,32 +155,38 @@ class Scope:
         block = self._blocks.get(("variable", name))
         if block is None:
             return ANY
-        if (id(block), "") not in self._values:
+        if name not in self._variables:
             default = self.attribute(block, "default")
             value = self._argument(name, default)
             if self.attribute(block, "nullable") is False:
                 value = either(default if option is None else option for option in options(value))
-            self._values[id(block), ""] = apply(partial(self._convert, block.attributes.get("type", ())), value)
-        return self._values[id(block), ""]
+            self._variables[name] = apply(partial(self._convert, block.attributes.get("type", ())), value)
+        return self._variables[name]
 
     def _convert(self, constraint: Expression, value: Value) -> Value:
         """Apply a type constraint, which creates sets and fills in optional attributes."""
         match constraint:
-            case ["call", ["optional", _], inner, *default]:
-                use_default = value is None and default
-                return self._convert(inner, self.evaluate(default[0], Frame(("",))) if use_default else value)
+            case ["call", ["optional", _], inner, *default]:  # optional(string, "default")
+                if value is None and default:
+                    value = self.evaluate(default[0], Frame(files=("",)))
+                return self._convert(inner, value)
             case ["literal", str(source)] if "(" in source:  # JSON syntax has the constraint in a string
                 return ANY
             case _ if not isinstance(value, list | dict):
                 return value
-            case ["call", ["object", _], ["map", _, *fields]]:
-                pairs = zip(fields[::2], fields[1::2], strict=True)
-                return {key[1]: apply(partial(self._convert, spec), lookup(value, key[1], None)) for key, spec in pairs}
-            case ["call", [kind, _], inner]:
+            case ["call", ["object", _], ["map", _, *fields]]:  # object({name = string})
+                attributes = {}
+                for key, inner in zip(fields[::2], fields[1::2], strict=True):
+                    name = key[1]  # `key` is `["literal", name]`
+                    attributes[name] = apply(partial(self._convert, inner), lookup(value, name, None))
+                return attributes
+            case ["call", [kind, _], inner]:  # list(string), set(string) or map(string)
                 items = {key: apply(partial(self._convert, inner), item) for key, item in elements(value)}
-                if kind == "list" and isinstance(value, dict):
-                    return FUNCTIONS["tolist"](items)
-                return to_set(items) if kind == "set" else items if isinstance(value, dict) else list(items.values())
+                if kind == "set":
+                    return to_set(items)
+                if isinstance(value, list):
+                    return list(items.values())
+                return FUNCTIONS["tolist"](items) if kind == "list" else items
         return value
 
     def _object(self, *address: str) -> Value:
@@ -184,24 +195,28 @@ class Scope:
         if block is None:
             return ANY
         instance = partial(self._output if block.type == "module" else self.attribute, block)
-        return {ANY: instance} if block.attributes.keys() & {"count", "for_each"} else instance
+        is_collection = "count" in block.attributes or "for_each" in block.attributes
+        return {ANY: instance} if is_collection else instance
 
     def _output(self, call: HclBlock, name: str) -> Value:
-        return either(
-            [child.attribute(child._blocks.get(("output", name)), "value") for child in self.children(call)] or [ANY]
-        )
+        values = [child.attribute(child._blocks.get(("output", name)), "value") for child in self.children(call)]
+        return either(values) if values else ANY
 
     def _loop(self, names: Sequence[str], operands: Sequence[Expression], frame: Frame) -> Value:
+        key_name, value_name = names
         source, condition, result, *map_key = operands
         collection = self.evaluate(source, frame)
         pairs = []
         for key, value in elements(collection):
-            inner = frame.bind({names[0]: key, names[1]: value})
+            inner = frame.bind({key_name: key, value_name: value})
             included = self.evaluate(condition, inner)
-            if included is not False:
-                name = self.evaluate(map_key[0], inner) if map_key else ANY
-                certain = included is True and is_known(str(key)) and not isinstance(collection, Choice)
-                pairs.append((name if certain else Choice(options(name)), self.evaluate(result, inner)))
+            if included is False:
+                continue
+            result_key = self.evaluate(map_key[0], inner) if map_key else ANY
+            is_certain = included is True and is_known(str(key)) and not isinstance(collection, Choice)
+            if not is_certain:
+                result_key = Choice(options(result_key))  # `make_map` treats such a key as one that may be absent
+            pairs.append((result_key, self.evaluate(result, inner)))
         return make_map(pairs)
 
     def _call(self, name: str, line: int, operands: Sequence[Expression], frame: Frame) -> Value:
@@ -210,23 +225,44 @@ class Scope:
             return either(results) if name == "try" else ANY
         arguments = [self.evaluate(operand, frame) for operand in operands]
         match name, operands:
-            case "jsondecode" | "yamldecode", [["call", ["file", _], path]]:
+            case "jsondecode" | "yamldecode", [["call", ["file", _], path]]:  # jsondecode(file(path))
                 return apply(self._reads.decode, self.evaluate(path, frame))
         if name.startswith("file") or name == "templatefile":
-            return either(self._read(name, [*arguments, ANY, ANY], Location(frame.files[-1], line), frame))
+            padded = [*arguments, ANY, ANY]  # `_read` takes two arguments, and a missing one is unknown
+            return either(self._read(name, padded, Location(frame.files[-1], line), frame))
         function = self._reads.absolute if name == "abspath" else FUNCTIONS.get(name)
         return apply(function, *arguments) if function else ANY
 
     def _read(self, function: str, arguments: Sequence[Value], location: Location, frame: Frame) -> Iterator[Value]:
-        for path in options(apply(concatenate, arguments[0])):
+        paths, pattern_or_variables, *_ = arguments
+        for path in _possible_strings(paths):
             if function == "fileset":
-                patterns = options(apply(concatenate, arguments[1]))
+                patterns = _possible_strings(pattern_or_variables)
                 yield from (self._reads.fileset(path, pattern, location) for pattern in patterns)
                 continue
             files = self._reads.file(path, location, optional=frame.ignores_errors or function == "fileexists")
             if function == "templatefile":
-                names = {key: apply(lookup, arguments[1], key) for key, _ in elements(arguments[1])}
+                names = {key: apply(lookup, pattern_or_variables, key) for key, _ in elements(pattern_or_variables)}
                 for file, template in self._reads.templates(set(files) - set(frame.files)):
                     inner = Frame((*frame.files, file), names, frame.ignores_errors)
                     self.evaluate(template.attributes[TEMPLATE], inner)
             yield ANY
+
+
+def _combine(kind: str, symbol: str, values: list[Value]) -> Value:
+    """Compute an expression from its evaluated operands. Only an operator has a `symbol`, such as `==`."""
+    if kind == "list":
+        return values
+    if kind == "map":
+        return make_map(zip(values[::2], values[1::2], strict=True))
+    if kind == "get":
+        return apply(lookup, *values)
+    if kind == "template":
+        return apply(concatenate, *values)
+    operator = FUNCTIONS.get(symbol)
+    return apply(operator, *values) if operator else ANY
+
+
+def _possible_strings(value: Value) -> tuple[str, ...]:
+    """Convert each of a value's alternatives to a string, as `"${value}"` does."""
+    return options(apply(concatenate, value))

@@ -15,7 +15,10 @@ from nyl.units.terraform.analysis.configuration import SUFFIXES, Module, parse_f
 from nyl.units.terraform.analysis.syntax import TEMPLATE, HclBlock
 from nyl.units.terraform.analysis.values import ANY, CLONE, Value, is_known, to_set
 
-SYMLINK = "120000"
+_Matches = dict[str, tuple[str, ...]]
+"""Maps each matching path to the Git entries needed to read it: any symlinks on the way, and then the file."""
+
+SYMLINK = "120000"  # Git's file modes
 _SUBMODULE = "160000"
 _GLOB_TOKEN = re.compile(r"\*\*/|\*\*|\[[^\]]+\]|\\.|.", re.DOTALL)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]", ANY: ".*"}
@@ -34,18 +37,21 @@ class FileReads:
         self.root = root
         self._program = program
         self._listed = listed
-        self._matches: dict[tuple[str, str], dict[str, tuple[str, ...]]] = {}
+        self._matches: dict[tuple[str, str], _Matches] = {}
         self._directories: dict[str, bool] = {}
         self.loaded: dict[str, Module] = {}
         """The modules by directory."""
+
         self.required: set[str] = set()
         self.possible: set[str] = set()
+
         self.sought: set[str] = set()
         """The paths and patterns that were looked up, whether or not the repository has them."""
         self.needed: set[str] = set()
         """The files that functions read, and the modules and patterns for which the repository has no files."""
         self.optional: set[str] = set()
         """The files whose absence the module handles, as with `fileexists` or `try`."""
+
         self.unbounded: set[Location] = set()
         """Paths that could refer to any file."""
         self.outside: set[Location] = set()
@@ -92,7 +98,8 @@ class FileReads:
             paths = sorted({posixpath.dirname(match) for match in matches if match.endswith(SUFFIXES)})
         directories = [directory for directory in map(self.add, paths) if directory is not None]
         modules = [self.module(each) for each in directories if not self.tree.submodules_above(f"{each}/")]
-        if len(modules) == len(directories) and not any(module.files for module in modules):
+        may_be_in_submodule = len(modules) < len(directories)
+        if not may_be_in_submodule and not any(module.files for module in modules):
             self.missing_modules.add(location)
             self.needed.add(path)
         return modules
@@ -110,7 +117,8 @@ class FileReads:
         matches = self._match(literal_glob(located))
         if not matches:
             recorded.add(located)
-        matches = matches if optional else self._narrow(matches)
+        if not optional:
+            matches = self._narrow(matches)
         self.possible.update(*matches.values())
         return list(matches)
 
@@ -125,14 +133,17 @@ class FileReads:
         if base is None:
             return ANY
         is_static = ANY not in base + pattern
-        names = []
+        inputs = self.required if is_static else self.possible
         globs = self._globs(base, pattern, location)
-        if all(is_hidden(path) for glob in globs for path in self._match(glob)):
+        is_unmatched = all(is_hidden(path) for glob in globs for path in self._match(glob))
+        if is_unmatched:
             self.needed.update(globs)
+        names = []
         for glob in globs:
             for path, entries in self._match(glob).items():
-                (self.required if is_static else self.possible).update(entries)
-                names += [posixpath.relpath(f"/{path}", f"/{base}")] if is_static else []
+                inputs.update(entries)
+                if is_static:
+                    names.append(posixpath.relpath(f"/{path}", f"/{base}"))
         return to_set(names) if is_static else ANY
 
     def mention(self, path: str, *, narrow: bool = False) -> None:
@@ -141,7 +152,9 @@ class FileReads:
         if located is None:
             return
         # Most strings with a slash are not paths, and one missing directory rules out many of them.
-        if all(map(self._may_contain_files, accumulate(located.partition(ANY)[0].split("/")[:-1], posixpath.join))):
+        known_prefix = located.partition(ANY)[0]
+        parents = accumulate(known_prefix.split("/")[:-1], posixpath.join)  # `a` and `a/b` for `a/b/c`
+        if all(map(self._may_contain_files, parents)):
             matches = self._match_under(located)
             self.possible.update(*(self._narrow(matches) if narrow else matches).values())
 
@@ -167,21 +180,22 @@ class FileReads:
 
     def _locate(self, path: str, location: Location | None) -> str | None:
         """Convert a path to one from the repository root. Absolute paths mean the same in any checkout."""
-        if path.startswith(("/", "~")):
+        if path.startswith(("/", "~")):  # needs no warning, because it means the same in any checkout
             return None
         # In "${path.module}${var.name}" the unknown part begins with the separator.
         absolute = self.absolute(re.sub(rf"((?:^|/)\.\.?|{CLONE})(?={ANY})", r"\1/", path))
-        if absolute.startswith(CLONE):
-            located = re.sub(f"{ANY}+", ANY, absolute[2:])
-            self.sought.add(located)
-            directory, unknown, rest = located.partition(ANY)
-            # In "${path.module}/${var.file}" the unknown part is a whole relative path and may begin with `..`.
-            if location is not None and unknown and rest[:1] in ("", "/") and directory.rstrip("/") in self.loaded:
-                self.unbounded.add(location)
-            return located
-        if location is not None:
-            (self.unbounded if path.startswith(ANY) else self.outside).add(location)
-        return None
+        if not absolute.startswith(CLONE):
+            if location is not None:
+                (self.unbounded if path.startswith(ANY) else self.outside).add(location)
+            return None
+        located = re.sub(f"{ANY}+", ANY, absolute[len(f"{CLONE}/") :])
+        self.sought.add(located)
+        # In "${path.module}/${var.file}" the unknown part is a whole relative path and may begin with `..`.
+        directory, unknown, rest = located.partition(ANY)
+        is_whole_path_unknown = bool(unknown) and rest[:1] in ("", "/") and directory.rstrip("/") in self.loaded
+        if location is not None and is_whole_path_unknown:
+            self.unbounded.add(location)
+        return located
 
     def _may_contain_files(self, directory: str) -> bool:
         if directory not in self._directories:
@@ -190,37 +204,36 @@ class FileReads:
             self._directories[directory] = bool(exists)
         return self._directories[directory]
 
-    def _narrow(self, matches: dict[str, tuple[str, ...]]) -> dict[str, tuple[str, ...]]:
+    def _narrow(self, matches: _Matches) -> _Matches:
         """Keep the candidates that `spec.files` selects, or all of them if it selects none."""
         return {path: entries for path, entries in matches.items() if entries[-1] in self._listed} or matches
 
-    def _match_under(self, path: str) -> dict[str, tuple[str, ...]]:
+    def _match_under(self, path: str) -> _Matches:
         """Match a file, or all files in a directory."""
         return self._match(literal_glob(path), "(?:/.*)?" if path else ".*")
 
-    def _match(self, glob: str, suffix: str = "") -> dict[str, tuple[str, ...]]:
+    def _match(self, glob: str, suffix: str = "") -> _Matches:
         """Map each path that matches a glob, followed by a regex, to the symlinks and the file needed to read it."""
-        if (glob, suffix) not in self._matches:
-            tokens = _GLOB_TOKEN.findall(glob)
-            shape = "".join(ANY if token in _WILDCARDS or token[0] == "[" else token[-1] for token in tokens)
-            start = posixpath.dirname(shape.partition(ANY)[0]) if ANY in shape else shape
-            regex = "".join(map(_regex, tokens)) + suffix  # not compiled in advance: most globs have no candidates
-            is_recursive = "**" in glob or ANY in glob
-            self._matches[glob, suffix] = {
-                path: entries
-                for path, mode, entries in self._walk(start, ())
-                if re.fullmatch(regex, path, re.DOTALL)
-                or (mode == _SUBMODULE and (is_recursive or path.count("/") < glob.count("/")))
-            }
-        return self._matches[glob, suffix]
+        if (glob, suffix) in self._matches:
+            return self._matches[glob, suffix]
+        tokens = _GLOB_TOKEN.findall(glob)
+        regex = "".join(map(_regex, tokens)) + suffix  # not compiled in advance: most globs have no candidates
+        is_recursive = "**" in glob or ANY in glob
+        matches: _Matches = {}
+        for path, mode, entries in self._walk(_fixed_prefix(tokens), ()):
+            is_reachable_submodule = mode == _SUBMODULE and (is_recursive or path.count("/") < glob.count("/"))
+            if re.fullmatch(regex, path, re.DOTALL) or is_reachable_submodule:
+                matches[path] = entries
+        self._matches[glob, suffix] = matches
+        return matches
 
     def _walk(self, path: str, ancestors: tuple[str, ...]) -> Iterator[tuple[str, str, tuple[str, ...]]]:
         resolved = self.tree.resolve(path)
         real = resolved.path
         if real is None or real in ancestors:
             return
-        if own := self.tree.mode(real):
-            yield path, own, (*resolved.symlinks, real)
+        if own_mode := self.tree.mode(real):
+            yield path, own_mode, (*resolved.symlinks, real)
         yield from ((path, _SUBMODULE, (root,)) for root in self.tree.submodules_above(real))
         for file, mode in self.tree.modes(real):
             name = posixpath.join(path, file[len(real) :].lstrip("/"))
@@ -256,6 +269,13 @@ def _decode(content: bytes) -> Value:
         return strings(yaml.safe_load(content))
     except (yaml.YAMLError, ValueError, RecursionError):
         return ANY
+
+
+def _fixed_prefix(tokens: list[str]) -> str:
+    """Return the part of a glob that has no wildcard: `a/b` for `a/b/c*.json`, or all of `a/b/c.json`."""
+    unescaped = "".join(ANY if token in _WILDCARDS or token[0] == "[" else token[-1] for token in tokens)
+    prefix, wildcard, _ = unescaped.partition(ANY)
+    return posixpath.dirname(prefix) if wildcard else prefix
 
 
 def _regex(token: str) -> str:

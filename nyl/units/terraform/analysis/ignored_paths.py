@@ -22,19 +22,28 @@ def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, wo
 
     A path need not exist in the `worktree`, unless the module can do without it.
     """
+    read = _read_by_functions(blocks, reads, worktree)
+    # Functions read their files during the plan, but a program can create the file that an argument refers to.
+    if not any(runs_program(block) for _, block in blocks):
+        read |= _located(reads, [path for scope, block in blocks for path in _read_arguments(scope, block)])
+    written = _located(reads, [path for scope, block in blocks for path in _written_arguments(scope, block)])
+    ignored = []
+    for path in read:
+        is_written_by_init = ".terraform" in path.split("/")
+        if is_written_by_init or _is_written(path, written) or _is_tracked_or_external(reads.tree, path):
+            continue
+        glob = path.replace(ANY, "*")
+        if _has_content(worktree / glob) or _matches_gitignore(reads.tree, glob):
+            ignored.append(glob)
+    return sorted(ignored)
+
+
+def _read_by_functions(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, worktree: Path) -> set[str]:
     for scope, block in blocks:
         if _calls_file_function(block):
             list(block_arguments(scope, block, Frame((block.location.file,))))  # `reads` records the paths
-    paths = reads.needed - reads.optional
-    paths |= {path for path in reads.optional if (worktree / path).is_file()}
-    # Functions read their files during the plan, but a program can create the file that an argument refers to.
-    if not any(runs_program(block) for _, block in blocks):
-        paths |= _located(reads, [path for scope, block in blocks for path in _read_arguments(scope, block)])
-    written = _located(reads, [path for scope, block in blocks for path in _written_arguments(scope, block)])
-    paths = {path for path in paths if ".terraform" not in path.split("/")}  # `init` writes these
-    missing = (path for path in paths if not _is_written(path, written) and not _is_tracked(reads.tree, path))
-    patterns = (path.replace(ANY, "*") for path in missing)
-    return sorted(path for path in patterns if _exists(worktree / path) or _matches_gitignore(reads.tree, path))
+    existing_optional = {path for path in reads.optional if (worktree / path).is_file()}
+    return (reads.needed - reads.optional) | existing_optional
 
 
 def _calls_file_function(block: HclBlock) -> bool:
@@ -43,7 +52,7 @@ def _calls_file_function(block: HclBlock) -> bool:
 
 def _is_file_call(expression: Expression) -> bool:
     kind, detail, *operands = expression
-    if kind == "call" and detail[0].startswith(("file", "templatefile")):
+    if kind == "call" and detail[0].startswith(("file", "templatefile")):  # `detail` is `(function, line)`
         return True
     return any(map(_is_file_call, operands))
 
@@ -68,8 +77,8 @@ def _strings(scope: Scope, block: HclBlock, *names: str) -> Iterator[str]:
 
 
 def _located(reads: FileReads, paths: Sequence[str]) -> set[str]:
-    absolute = map(reads.absolute, paths)
-    return {path[2:] for path in absolute if path.startswith(f"{CLONE}/")}
+    root = f"{CLONE}/"
+    return {path.removeprefix(root) for path in map(reads.absolute, paths) if path.startswith(root)}
 
 
 def _is_written(path: str, written: set[str]) -> bool:
@@ -79,15 +88,15 @@ def _is_written(path: str, written: set[str]) -> bool:
     return any(fnmatchcase(file, read) or fnmatchcase(read, file) or file.startswith(f"{read}/") for file in files)
 
 
-def _is_tracked(tree: SourceTree, path: str) -> bool:
-    resolved = tree.resolve(path).path
+def _is_tracked_or_external(tree: SourceTree, path: str) -> bool:
+    resolved = tree.resolve(path).path  # None if it leads outside the repository or into a symlink loop
     if resolved is None or resolved in tree.entries or tree.submodules_above(resolved):
         return True
     return not all(map(is_hidden, tree.files(resolved)))
 
 
-def _exists(path: Path) -> bool:
-    """An untracked file is ignored, but Git also omits a directory that is empty."""
+def _has_content(path: Path) -> bool:
+    """Return whether a path is a file, or a directory with more than dotfiles. Git omits an empty one anyway."""
     return path.is_file() or any(not is_hidden(name) for _, _, names in os.walk(path) for name in names)
 
 

@@ -59,14 +59,16 @@ def attribute_ranges(content: bytes, block: str, attribute: str) -> list[tuple[i
     for text in (content, re.sub(rb"(?<=\d)[eE](?=[-+]?\d+\b)", b"0", content)):
         root = Parser(_HCL).parse(text + b"\n").root_node
         if not root.has_error:
-            blocks = (each for each in _in_body(root, "block") if each.children[0].text == block.encode())
-            attributes = (found for each in blocks for found in _in_body(each, "attribute"))
-            return [each.children[-1].byte_range for each in attributes if each.children[0].text == attribute.encode()]
+            attributes = (
+                node for each in _in_body(root, "block", block) for node in _in_body(each, "attribute", attribute)
+            )
+            return [node.children[-1].byte_range for node in attributes]  # the last child is the value
     raise SyntaxError
 
 
-def _in_body(node: Node, kind: str) -> Iterator[Node]:
-    return (each for body in node.children if body.type == "body" for each in body.children if each.type == kind)
+def _in_body(node: Node, kind: str, name: str) -> Iterator[Node]:
+    for body in _children(node, "body"):
+        yield from (item for item in _children(body, kind) if item.children[0].text == name.encode())
 
 
 def _root(text: str) -> Node:
@@ -75,7 +77,7 @@ def _root(text: str) -> Node:
         node = Parser(_HCL).parse(re.sub(r"(?<=[\s=(,\[])(\d+)(?=[eE][-+]?\d+\b)", r"\1.0", text).encode()).root_node
     if not node.has_error:
         return node
-    while child := next((item for item in node.children if item.has_error), None):
+    while child := next((item for item in node.children if item.has_error), None):  # find the innermost error
         node = child
     last_line = text.rstrip().count("\n") + 1  # a missing token is reported after the trailing newlines
     raise SyntaxError("invalid HCL", ("", min(_line(node), last_line), 0, ""))
@@ -111,6 +113,11 @@ def _expression(node: Node) -> Expression:
     return convert(node) if convert else _terms(node)[0]
 
 
+def _unknown_result(operand: Expression) -> Expression:
+    """Wrap a construct whose value nyl does not compute. The evaluator still visits `operand`, which may read files."""
+    return ("operator", "", operand)
+
+
 def _terms(node: Node) -> list[Expression]:
     """The grammar lists `.name` and `[key]` as siblings of the term that they apply to."""
     terms: list[Expression] = []
@@ -128,7 +135,7 @@ def _postfix(term: Expression, node: Node) -> Expression:
     if node.type == "get_attr":
         return ("get", None, term, ("literal", _text(node.children[-1])))
     if node.type == "splat":
-        return ("operator", "", term)
+        return _unknown_result(term)
     (key,) = _operands(node.children[0]) or [("literal", int(_text(node)[1:]))]
     return ("get", None, term, key)
 
@@ -141,19 +148,20 @@ def _operation(node: Node) -> Expression:
 def _conditional(node: Node) -> Expression:
     # The grammar nests `a ? b : c ? d : e` to the left, whereas HCL nests it to the right.
     condition, *results = _children(node, "expression")
-    yes, no = map(_expression, results)
+    if_true, if_false = map(_expression, results)
     while condition.children[0].type == "conditional":
-        condition, first, second = _children(condition.children[0], "expression")
-        yes, no = _expression(first), ("if", None, _expression(second), yes, no)
-    return ("if", None, _expression(condition), yes, no)
+        a, b, c = _children(condition.children[0], "expression")
+        condition = a
+        if_true, if_false = _expression(b), ("if", None, _expression(c), if_true, if_false)
+    return ("if", None, _expression(condition), if_true, if_false)
 
 
 def _call(node: Node) -> Expression:
     arguments: list[Expression] = []
     for child in _children(node, "function_arguments"):
         arguments = _operands(child)
-        if _children(child, "ellipsis"):
-            arguments[-1] = ("operator", "", arguments[-1])
+        if _children(child, "ellipsis"):  # `merge(maps...)`
+            arguments[-1] = _unknown_result(arguments[-1])
     return ("call", (_text(node.children[0]).removeprefix("core::"), _line(node)), *arguments)
 
 
@@ -173,8 +181,10 @@ def _loop(intro: Node, *operands: Expression) -> Expression:
 
 def _for(node: Node) -> Expression:
     condition = next((_operands(child)[0] for child in _children(node, "for_cond")), _TRUE)
-    loop = _loop(_children(node, "for_intro")[0], condition, *reversed(_operands(node)))
-    return ("operator", "", loop) if _children(node, "ellipsis") else loop
+    value_then_key = reversed(_operands(node))  # the source has `key => value`, or only a value
+    loop = _loop(_children(node, "for_intro")[0], condition, *value_then_key)
+    groups_by_key = bool(_children(node, "ellipsis"))  # `key => value...`
+    return _unknown_result(loop) if groups_by_key else loop
 
 
 def _template(node: Node, start: int, end: int) -> Expression:
@@ -188,7 +198,9 @@ def _template(node: Node, start: int, end: int) -> Expression:
             parts += _operands(child) if child.type == "template_interpolation" else [_expression(child)]
             start = child.end_byte
     parts += _literal_text(node, source[start - offset : end - offset])
-    return parts[0] if len(parts) == 1 else ("template", None, *parts) if parts else ("literal", "")
+    if not parts:
+        return ("literal", "")
+    return parts[0] if len(parts) == 1 else ("template", None, *parts)
 
 
 def _literal_text(node: Node, source: bytes) -> list[Expression]:
@@ -209,8 +221,9 @@ def _heredoc(node: Node) -> Expression:
 
 def _template_if(node: Node) -> Expression:
     intro, *markers = _children(node, "template_if_intro", "template_else_intro", "template_if_end")
-    yes = _template(node, intro.end_byte, markers[0].start_byte)
-    return ("if", None, *_operands(intro), yes, _template(node, markers[0].end_byte, markers[-1].start_byte))
+    else_or_end, end = markers[0], markers[-1]
+    if_true = _template(node, intro.end_byte, else_or_end.start_byte)
+    return ("if", None, *_operands(intro), if_true, _template(node, else_or_end.end_byte, end.start_byte))
 
 
 _CONVERTERS: Mapping[str, Callable[[Node], Expression]] = {
@@ -230,7 +243,7 @@ _CONVERTERS: Mapping[str, Callable[[Node], Expression]] = {
     "quoted_template": _enclosed,
     "heredoc_template": _heredoc,
     "template_if": _template_if,
-    "template_for": lambda node: ("operator", "", _loop(node.children[0], _TRUE, _enclosed(node))),
+    "template_for": lambda node: _unknown_result(_loop(node.children[0], _TRUE, _enclosed(node))),
 }
 
 
@@ -239,7 +252,7 @@ def _template_text(text: str, line: int) -> Expression:
     if "${" not in text and "%{" not in text:
         return ("literal", text)
     file = _block(_root(f"{TEMPLATE} = <<NYL_END_OF_TEMPLATE\n{text}\nNYL_END_OF_TEMPLATE\n"))
-    return _shift_lines(file.attributes[TEMPLATE], line - 2)
+    return _shift_lines(file.attributes[TEMPLATE], line - 2)  # in the heredoc, the text starts on line 2
 
 
 def _shift_lines(expression: Expression, count: int) -> Expression:
@@ -263,7 +276,7 @@ def _json_blocks(kind: str, labels: Sequence[str], label_count: int, value: Any,
         for name, item in value:
             if name in nested:
                 block.blocks.extend(_json_blocks(name, (), nested[name], item, text))
-            elif name != "//":
+            elif name != "//":  # a comment
                 block.attributes[name] = _json_expression(item, text)
         yield block
 

@@ -25,7 +25,7 @@ _PATH_ARGUMENT = re.compile(
     r"(^|_)(dir|directory|folder|root|path|file|filename|dockerfile|source|chart|context|script)s?$"
 )
 _REPOSITORY = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/")
-_REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")
+_REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")  # such as terraform-aws-modules/vpc/aws
 _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
 """Commit ids and version tags. Telling other tags from branches would require contacting the remote."""
 _EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")
@@ -45,40 +45,46 @@ _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
     """Return a root module's inputs, with every declared file that it cannot read as `unused`."""
     root = request.root
-    listed = frozenset(request.listed)
     declared = frozenset(request.declared)
-    reads = FileReads(tree, root, request.program, listed)
-    loaded = (posixpath.join(root, ".terraform.lock.hcl"), *automatic_var_files(tree, root))
-    for file in (request.path, *loaded, *version_files(tree, root, request.program)):
+    reads = FileReads(tree, root, request.program, frozenset(request.listed))
+    automatic_files = (posixpath.join(root, ".terraform.lock.hcl"), *automatic_var_files(tree, root))
+    for file in (request.path, *automatic_files, *version_files(tree, root, request.program)):
         reads.add(file)
+
     module = reads.module(root)
     scope = Scope(module, variables.value, partial(_workspace, module, variables), reads)
-    moving: Mapping[str, Location] = {}
+    unpinned: Mapping[str, Location] = {}
     try:
         scopes = list(_scan_module(scope, reads))
-        moving = _moving_modules(scopes)
+        unpinned = _moving_modules(scopes)
     except RecursionError:
         reads.unbounded.add(Location(root))
-    warnings = list(_module_warnings(moving))
-    programs = [block.location for loaded in reads.loaded.values() for block in loaded.blocks if runs_program(block)]
+
+    blocks = [block for loaded in reads.loaded.values() for block in loaded.blocks]
+    programs = [block.location for block in blocks if runs_program(block)]
     if programs:
         _add_program_files(reads, declared)
-    if programs and not request.spec.get("files"):
-        warnings += _built_archive_warnings(reads)
-    if request.spec["checkout"] == "files":
-        warnings += map(_private_checkout_warning, (*programs, *reads.unbounded))
-    if request.spec.get("prepare"):  # it may download the modules
+    if request.spec.get("prepare"):  # that command may download the modules
         reads.missing_modules.clear()
-    warnings += path_warnings(reads, lists_data=bool(listed - reads.required))
+
+    warnings = {*_module_warnings(unpinned), *_file_warnings(request, reads, programs)}
     may_read_any = bool(programs or reads.unbounded or any(each.syntax_errors for each in reads.loaded.values()))
-    reads_data = any(_reads_data(block) for loaded in reads.loaded.values() for block in loaded.blocks)
     return DiscoveredInputs(
         frozenset(reads.required),
         frozenset(reads.possible),
-        warnings=tuple(sorted(set(warnings), key=lambda warning: (warning.location, warning.message))),
+        warnings=tuple(sorted(warnings, key=lambda warning: (warning.location, warning.message))),
         unused=frozenset() if may_read_any else declared - reads.required - reads.possible,
-        has_outside_inputs=reads_data or bool(moving),
+        has_outside_inputs=any(map(_reads_data, blocks)) or bool(unpinned),
     )
+
+
+def _file_warnings(request: RootScan, reads: FileReads, programs: Sequence[Location]) -> Iterator[Diagnostic]:
+    if programs and not request.spec.get("files"):
+        yield from _built_archive_warnings(reads)
+    if request.spec["checkout"] == "files":
+        yield from map(_partial_checkout_warning, (*programs, *reads.unbounded))
+    lists_other_files = not reads.required.issuperset(request.listed)
+    yield from path_warnings(reads, lists_data=lists_other_files)
 
 
 def _workspace(module: Module, variables: RecordingVariables) -> Value:
@@ -88,13 +94,14 @@ def _workspace(module: Module, variables: RecordingVariables) -> Value:
 
 def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
     """Return the calls of remote modules that can change without a commit."""
-    moving: dict[str, Location] = {}
+    unpinned: dict[str, Location] = {}
     for scope in scopes:
         for call in scope.module.of_type("module"):
             source = scope.attribute(call, "source")
-            if can_move(source, scope.attribute(call, "version") if "version" in call.attributes else ""):
-                moving.setdefault("".join(call.labels), call.location)
-    return moving
+            version = scope.attribute(call, "version") if "version" in call.attributes else ""
+            if can_move(source, version):
+                unpinned.setdefault("".join(call.labels), call.location)
+    return unpinned
 
 
 def _reads_data(block: HclBlock) -> bool:
@@ -102,12 +109,11 @@ def _reads_data(block: HclBlock) -> bool:
     return block.type == "data" and _CONSTANT_DATA.isdisjoint(block.labels[:1])
 
 
-def _module_warnings(moving: Mapping[str, Location]) -> Iterator[Diagnostic]:
-    """Report the remote modules that can change without a commit, in one warning."""
-    if moving:
+def _module_warnings(unpinned: Mapping[str, Location]) -> Iterator[Diagnostic]:
+    if unpinned:
         yield _summary(
             "The unit does not run again when an unpinned remote module changes",
-            moving,
+            unpinned,
             "set `?ref=` to a commit id or version tag; for a registry module, set an exact `version`",
         )
 
@@ -161,7 +167,7 @@ def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tup
 
 def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: FileReads) -> None:
     """Find paths in arguments. Provider schemas are unavailable, so names and values have to identify them."""
-    pending = [(name, value) for name, value in arguments if not _is_output_or_source(block, name)]
+    pending = [(name, value) for name, value in arguments if not _is_written_file_or_module_source(block, name)]
     seen = set()  # the instances of a block share most of their values
     while pending:
         name, value = pending.pop()
@@ -172,7 +178,9 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
         if isinstance(value, Choice):
             pending += [(name, option) for option in value.options]
         elif isinstance(value, list | dict):
-            pending += [(key if is_known(key) and key != item else name, item) for key, item in elements(value)]
+            for key, item in elements(value):
+                is_map_key = is_known(key) and key != item
+                pending.append((key if is_map_key else name, item))
         elif isinstance(value, str):
             if name in LOCAL_PATH_ARGUMENTS and value.startswith(ANY):
                 reads.unbounded.add(block.location)
@@ -186,7 +194,7 @@ def _is_archive(block: HclBlock) -> bool:
     return block.type in ("data", "resource") and block.labels[:1] == ("archive_file",)
 
 
-def _is_output_or_source(block: HclBlock, argument: str) -> bool:
+def _is_written_file_or_module_source(block: HclBlock, argument: str) -> bool:
     if block.type == "resource" and block.labels[:1] in LOCAL_FILES:
         return argument in ("filename", "content")
     return block.type == "module" and argument == "source"
@@ -199,16 +207,14 @@ def _expects_path(argument: str) -> bool:
 
 
 def _paths(argument: str, value: str) -> list[str]:
-    is_path = _expects_path(argument)
-    if not is_path and "/" not in value:
+    expects_path = _expects_path(argument)
+    if not expects_path and "/" not in value:
         return []
-    words = {
-        word.replace("*", ANY)
-        for word in (value, *_WORD.findall(value.replace("file://", " ")))
-        if word and "\n" not in word
-    }
-    # Elsewhere, a bare "../" is more likely to be data, such as a firewall rule.
-    return [word for word in words if is_path or ("/" in word and word.strip(f"./{ANY}"))]
+    candidates = (value, *_WORD.findall(value.replace("file://", " ")))
+    words = {word.replace("*", ANY) for word in candidates if word and "\n" not in word}
+    if expects_path:
+        return list(words)
+    return [word for word in words if "/" in word and word.strip(f"./{ANY}")]
 
 
 def runs_program(block: HclBlock) -> bool:
@@ -238,7 +244,7 @@ def _built_archive_warnings(reads: FileReads) -> Iterator[Diagnostic]:
             yield untracked_warning(location, problem, fix)
 
 
-def _private_checkout_warning(location: Location) -> Diagnostic:
+def _partial_checkout_warning(location: Location) -> Diagnostic:
     problem = "This may read `.git` or other files that `spec.checkout: files` leaves out."
     return untracked_warning(location, problem, "remove `spec.checkout`")
 

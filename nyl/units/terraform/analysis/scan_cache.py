@@ -122,6 +122,7 @@ class _RecordingTree(SourceTree):
         return self._tree.parse(namespace, paths, parser)
 
     def remember(self, key: Hashable, compute: Callable[[SourceTree], _T]) -> _T:
+
         def record(tree: SourceTree) -> tuple[_T, set[_Query]]:
             recording = _RecordingTree(tree)
             return compute(recording), recording.queries
@@ -151,23 +152,29 @@ class _ScanCache:
         for queries in self._variable_sets[key]:
             name = key + variables.digest(queries)
             if name not in self._results:
-                row = self._read(name)
-                self._results[name] = _decode(*row[2]) if row and self.digest(row[0]) == row[1] else None
+                self._results[name] = self._read_valid_result(name)
             if self._results[name] is not None:
                 return self._results[name]
         return None
 
     def add(self, key: str, variables: RecordingVariables, queries: set[_Query], result: DiscoveredInputs) -> None:
-        asked = sorted(map(list, variables.queries))
-        name = key + variables.digest(asked)
-        others = [each for each in self._variable_sets[key] if each != asked]
-        self._variable_sets[key] = [asked, *others][:_MAX_VARIABLE_SETS]
+        variable_queries = sorted(map(list, variables.queries))
+        name = key + variables.digest(variable_queries)
+        older_sets = [each for each in self._variable_sets[key] if each != variable_queries]
+        self._variable_sets[key] = [variable_queries, *older_sets][:_MAX_VARIABLE_SETS]
         self._results[name] = result
         if variables.is_private or _reads_private_files(self._tree, queries):
             return
         ordered = sorted(queries)
         rows = {key: self._variable_sets[key], name: [ordered, self.digest(ordered), _encode(result)]}
         self._table.put_many({name: zlib.compress(json.dumps(row).encode(), 1) for name, row in rows.items()})
+
+    def _read_valid_result(self, name: str) -> DiscoveredInputs | None:
+        row = self._read(name)
+        if not row:
+            return None
+        tree_queries, digest, result = row
+        return _decode(*result) if self.digest(tree_queries) == digest else None
 
     def _read(self, name: str) -> Any:
         data = self._table.get(name)
