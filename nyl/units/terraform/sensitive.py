@@ -1,6 +1,10 @@
 """Mask the values that a module, state or plan marks as sensitive.
 
-The tool hides a sensitive attribute, but prints its unmarked copies, such as the `output` of `terraform_data`.
+Terraform and OpenTofu ("the tool") hide a sensitive attribute, but print its unmarked copies. For example, a password
+in the `input` of `terraform_data` appears in plain text in that resource's `output`.
+
+`mask_variables`, `mask_state` and `mask_plan` register such values with the unit's masker, as each source becomes
+available. `HeldOutput` delays the lines that the tool prints until the values in them have been registered.
 """
 
 import json
@@ -26,7 +30,7 @@ _SHORTEST = 6
 _ANY_ADDRESS = "0.0.0.0/0"
 """Never masked, even as part of a sensitive output, because a reviewer must see a rule that opens to everyone."""
 _NAMES = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
-"""An attribute's name, or a block's type and labels."""
+"""Captures `engine` in `engine = "postgres"`, and `module "database"` in `module "database" {`."""
 _TERRAFORM_DATA = "terraform_data"
 _REMOTE_STATE = "terraform_remote_state"
 _DEFERRED_READ = b'<= data "terraform_remote_state"'
@@ -44,14 +48,26 @@ _ERRORS_WITHHELD = (
 
 
 class HeldOutput:
-    """Lines of a tool's output that are shown only after the sensitive values in them have been masked."""
+    """Delays the tool's output until the sensitive values in it can be masked. A plan uses it like this:
+
+        with held.from_first_error():  # or `before_state_is_masked`, if the state has not been read yet
+            result = workdir.run("plan", translate=held.after_progress)
+        result = held.release_errors(result)
+        mask_plan(workdir, plan)
+        held.release()
+
+    Standard output is kept in `data` until `release`. Errors are kept separately, until `release_errors`. Only a
+    `UnitContext` can print lines later, through its `sink`. With any other context, no line is delayed.
+    """
 
     def __init__(self, context: ExecutionContext) -> None:
         self._context = context
         self.data = bytearray()
         self._errors: list[str] = []
         self._progress: Transcript | None = None
+        """Prints the progress messages inside `before_state_is_masked`. Otherwise None."""
         self._shown: LastLines | None = None
+        """Prints lines, and remembers the last ones for the command's result."""
 
     @property
     def is_complete(self) -> bool:
@@ -59,13 +75,13 @@ class HeldOutput:
         return len(self.data) < _MAX_HELD_BYTES
 
     def hold(self, line: bytes) -> str | None:
-        """Keep a line for `release`. A context that cannot show it later gets it back."""
+        """Keep a line for `release`. Returns the text to print now, which is None for a `UnitContext`."""
         if self.is_complete:
             self.data += line + b"\n"
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
     def after_progress(self, line: bytes) -> str | None:
-        """Show the progress messages of `plan`, and keep everything from the first blank line on."""
+        """Print a progress message of `plan`, or keep a line from the first blank one on. Returns as `hold` does."""
         if self.data or not line.strip():
             return self.hold(line)
         if self._progress is None:
@@ -78,7 +94,7 @@ class HeldOutput:
 
     @contextmanager
     def before_state_is_masked(self) -> Iterator[None]:
-        """Also keep standard error, for `release_errors`, and leave IDs and keys out of the progress messages."""
+        """Keep all of standard error, and remove resource IDs and `for_each` keys from the progress messages."""
         context = self._context
         assert isinstance(context, UnitContext)
         sink = context.sink
@@ -88,6 +104,7 @@ class HeldOutput:
         try:
             yield
         except TerraformError:
+            # After a timeout or cancellation, no command can read the state, so the errors cannot be masked.
             if self._errors:
                 self._shown(_ERRORS_WITHHELD)
             raise
@@ -97,7 +114,10 @@ class HeldOutput:
 
     @contextmanager
     def from_first_error(self) -> Iterator[None]:
-        """Keep the lines from the first error on, for `release_errors`, because a quoted object spans several."""
+        """Keep all lines from the first error on.
+
+        A Helm error can quote a Kubernetes object with secrets over several lines, which are removed together.
+        """
         context = self._context
         if not isinstance(context, UnitContext):
             yield
@@ -130,7 +150,7 @@ class HeldOutput:
         return replace(result, last_line="".join(shown.lines[-1:]), last_lines=shown.lines, last_output=shown.text)
 
     def release(self) -> None:
-        """Show the lines."""
+        """Print the lines in `data`, masked, and clear it."""
         if isinstance(self._context, UnitContext):
             _show(without_release_metadata(bytes(self.data)), self._context.sink, self._context.masker)
         self.data.clear()
@@ -148,6 +168,7 @@ def mask_variables(workdir: Workdir) -> None:
         return
     variables = parse_module(workdir.module_texts, workdir.binary.program).variables
     values = {name: each.settings.get("default") for name, each in variables.items() if each.settings.get("sensitive")}
+    # As in Terraform, an environment variable overrides the default, and a variable file overrides both.
     for name in values:
         if (text := workdir.environment.get(f"TF_VAR_{name}")) is not None:
             is_collection = text.lstrip().startswith(("[", "{"))
@@ -215,7 +236,11 @@ def _show(output: bytes, sink: Sink, masker: Masker) -> None:
 
 
 def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> None:
-    """Mask values in text. Those in `copied` also stay out of outputs, because the tool loses track of them."""
+    """Mask `values` and `copied` in printed text, and prevent nyl from storing an output that contains `copied`.
+
+    The tool rejects an unmarked output that derives from a sensitive value. It cannot do so for the values in `copied`,
+    which passed through `terraform_data` and lost their mark.
+    """
     context = workdir.context
     display_only = set(_texts(list(values)))
     secrets = set(_texts(list(copied)))
@@ -224,7 +249,6 @@ def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> Non
     public = _public_text(workdir)
     display_only = {text for text in display_only if text not in public}
     secrets = {text for text in secrets if text not in public}
-    # A word, or a value that the module itself contains, can appear in an output without being a copy.
     source = b"\n".join(workdir.module_texts.values()).decode(errors="replace")
     coincidental = {text for text in secrets if _may_occur_by_chance(text, source)}
     display_only |= coincidental
@@ -258,6 +282,7 @@ def _texts(value: Any) -> Iterator[str]:
     elif isinstance(value, str | int | float):
         lines = [line.strip() for line in str(value).splitlines() if line.strip()]
         long_lines = [line for line in lines if len(line) >= _SHORTEST]
+        # The masker also masks each line of a value separately, so a value with a short line is passed in parts.
         if lines and long_lines == lines:
             yield str(value)
         else:
@@ -314,7 +339,7 @@ def _follow(value: Any, path: Iterable[Mapping[str, Any]]) -> Any:
 
 
 def _without_type(value: Any) -> Any:
-    """Unwrap an attribute of type `any`, which a state file stores with its actual type."""
+    """Unwrap an attribute of type `any`, which a state file stores as `{"value": "a", "type": "string"}`."""
     if not isinstance(value, dict) or value.keys() != {"value", "type"}:
         return value
     is_type = isinstance(value["type"], list) or value["type"] in ("string", "number", "bool")

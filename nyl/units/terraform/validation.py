@@ -1,4 +1,13 @@
-"""Find a module's own errors, which neither credentials nor another unit's results would fix."""
+"""Find a module's own errors, which neither credentials nor another unit's results would fix.
+
+A pull request from a fork is planned without credentials, so its backend fails and the unit counts as not planned. A
+syntax error in the module must still fail the check. `diagnose_failure` distinguishes the two cases after a failed
+plan. It calls `module_error`, which runs `init -backend=false` and `validate`. A unit that cannot be planned before its
+producer has run uses `module_error` directly.
+
+An error in the module is returned with the category `START`. A failure in the category `EXECUTION` may be due to the
+missing credentials.
+"""
 
 import json
 import re
@@ -19,7 +28,7 @@ _NEEDS_ACCESS = (
     "Failed to request input",
     "Unable to compute static value",
 )
-"""Errors that a private module or a withheld `TF_VAR_` variable causes."""
+"""Errors that occur if a private module cannot be downloaded, or if the unit does not receive a `TF_VAR_` variable."""
 _NEEDS_FILE = ("Invalid function argument", "Error in function call", "Invalid attribute in provider configuration")
 """Errors that a missing file causes, such as an archive or a kubeconfig."""
 _TEMPLATE_ERROR = "vars map does not contain key"
@@ -30,7 +39,10 @@ _INIT_ERRORS = re.compile(
     r"|does not match configured version constraint"
     r"|no available releases match"
 )
-"""An invalid module call and conflicting provider versions. `validate` reports them like private ones."""
+"""The errors of `init` for an invalid module call and for conflicting provider versions.
+
+`validate` reports these cases just as it reports a private module or provider that could not be downloaded.
+"""
 _TEST_FILES = (".tftest.hcl", ".tftest.json", ".tofutest.hcl", ".tofutest.json")
 """`validate` reads these, but a plan does not."""
 
@@ -38,7 +50,7 @@ _TEST_FILES = (".tftest.hcl", ".tftest.json", ".tofutest.hcl", ".tofutest.json")
 def diagnose_failure(
     program: str, unit: ResolvedUnit, context: ExecutionContext, error: TerraformError, *, has_module: bool
 ) -> Failed:
-    """Return a `start` failure if the plan would also fail with credentials, and otherwise the error's outcome.
+    """Return a `START` failure if the plan would also fail with credentials, and otherwise the plan's own failure.
 
     The backend usually fails first and hides all other errors, so this validates the module without it. `has_module` is
     false if the plan failed before the module's directory was ready.
@@ -55,9 +67,12 @@ def diagnose_failure(
 def module_error(
     program: str, unit: ResolvedUnit, context: ExecutionContext, *, awaits_producer: bool
 ) -> Failed | None:
-    """Validate a module without its backend. Returns None if it is valid or cannot be validated here."""
+    """Validate a module without its backend. Returns None if it is valid or cannot be validated here.
+
+    `awaits_producer` means that a unit on which this one depends has not run yet.
+    """
     how = Preparation(Purpose.VALIDATE, before_init=mask_variables)
-    # Terragrunt's hooks may build files before `plan`.
+    # A producer or a Terragrunt hook may still build a missing file before `plan`.
     may_lack_files = awaits_producer or bool(unit.spec.get("terragrunt"))
     with suppress(TerraformError, OSError, ValueError, KeyError), open_workdir(program, unit, context, how) as workdir:
         if awaits_producer and workdir.terragrunt and workdir.terragrunt.may_have_plan_hook:
@@ -75,7 +90,7 @@ def is_module_error(diagnostic: Any, *, may_lack_files: bool) -> bool:
     summary = diagnostic["summary"]
     if may_lack_files and summary in _NEEDS_FILE:
         return _TEMPLATE_ERROR in diagnostic.get("detail", "")
-    # Providers take required arguments from environment variables.
+    # In the deployment, an environment variable may supply a provider's required argument.
     in_provider = (diagnostic.get("snippet", {}).get("context") or "").startswith("provider ")
     if in_provider and summary == "Missing required argument":
         return False
@@ -83,6 +98,7 @@ def is_module_error(diagnostic: Any, *, may_lack_files: bool) -> bool:
 
 
 def _init_error(workdir: Workdir) -> Failed | None:
+    """Run `init`, and return its failure only if it is one of `_INIT_ERRORS`."""
     try:
         with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=False) as cache:
             result = workdir.with_variables(**cache).run("init", "-backend=false", "-input=false", "-no-color")

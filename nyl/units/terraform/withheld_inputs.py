@@ -1,9 +1,16 @@
 """Stop an apply that may harm a resource because the unit does not receive the runner's `TF_VAR_` value.
 
-A job often exports one variable for several modules, so a withheld variable alone is only a warning. The apply stops
-if the withheld value differs from the planned one, and the plan deletes or replaces a resource, or updates one before
-the unit's first success. Teardowns, values from `variables` or a variable file, removed resource blocks, and tainted or
-requested replacements are exempt.
+Suppose that a job exports `TF_VAR_replicas=3`, but the unit does not list that variable in `spec.env`. nyl then
+withholds it, so Terraform uses the module's default of 1 and plans to delete two instances.
+
+A job often exports one variable for several modules, so a withheld variable normally causes only a warning.
+`check_withheld_inputs` stops the apply if the runner's value differs from the planned one, and the plan either:
+
+* deletes or replaces a resource, or
+* updates a resource, although nyl has never deployed the unit.
+
+The check skips teardowns, variables that `spec.variables` or a variable file sets, and deletions that no variable can
+cause, such as that of a removed resource block.
 """
 
 import json
@@ -36,7 +43,8 @@ def check_withheld_inputs(
 ) -> None:
     """Raise TerraformError if the plan must not be applied.
 
-    Reading the plan starts every provider, so that happens only if a withheld variable would have taken effect.
+    `declared` returns the names of the module's input variables. `plan_json` returns the plan as JSON. It starts every
+    provider, so it is called only if a withheld variable would have taken effect.
     """
     context = workdir.context
     if not isinstance(context, UnitContext):
@@ -57,7 +65,7 @@ def check_withheld_inputs(
 
 
 def reason_to_stop(plan: Mapping[str, Any], withheld: Mapping[str, str], *, has_receipt: bool) -> str | None:
-    """Return why a JSON plan must not be applied, with the fix. `withheld` has the runner's text by input variable."""
+    """Return why a JSON plan must not be applied, or None. `withheld` is, for example, `{"replicas": "3"}`."""
     planned = plan.get("variables", {})
     differing = [
         _PREFIX + name
@@ -75,7 +83,10 @@ def reason_to_stop(plan: Mapping[str, Any], withheld: Mapping[str, str], *, has_
 
 
 def _overridden(workdir: Workdir) -> Iterator[str]:
-    """Yield the input variables whose values take precedence over the runner's. Terragrunt's `inputs` do not."""
+    """Yield the input variables that would ignore the runner's value even if the unit received it.
+
+    Terragrunt's `inputs` are not among them, because a `TF_VAR_` variable overrides those.
+    """
     for file in variable_files(workdir):
         yield from file_assignments(file)
     arguments = [workdir.environment.get(name, "") for name in ("TF_CLI_ARGS", "TF_CLI_ARGS_plan")]
@@ -89,7 +100,7 @@ def _overridden(workdir: Workdir) -> Iterator[str]:
 
 
 def _represents(text: str, value: Any) -> bool:
-    """Return whether an environment variable's text is a planned value."""
+    """Return whether an environment variable's text, such as `3` or `{size = 3}`, parses to the planned value."""
     if value is None or isinstance(value, str):
         return text == value
     with suppress(ValueError):
@@ -108,5 +119,5 @@ def _harmful_changes(plan: Mapping[str, Any], *, has_receipt: bool) -> Iterator[
         if "delete" in actions:
             yield f"{'replace' if 'create' in actions else 'delete'} {address}"
         elif "update" in actions and not has_receipt:
-            # The resource was applied outside nyl, where the module did receive the variable.
+            # Without a receipt, the resource was created outside nyl, where the module did receive the variable.
             yield f"update {address}"

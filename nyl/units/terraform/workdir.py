@@ -1,4 +1,15 @@
-"""A unit's working directory: its root module, initialized with its variables, backend and workspace."""
+"""A unit's working directory: its root module, initialized with its variables, backend and workspace.
+
+    with open_workdir("tofu", unit, context) as workdir:  # runs `tofu init`
+        workdir.run("plan")
+
+`open_workdir` deletes the files that it generated on exit. `prepared` leaves them, for `nyl exec`. "The tool" is
+Terraform or OpenTofu, which Terragrunt may wrap.
+
+Planning must not create a workspace, but most backends create one as soon as a command reads it. So if the workspace
+does not exist, an override file replaces the backend with an empty local state, the *scratch state*. Before a command
+writes state, `with_workspace` restores the real backend and creates the workspace.
+"""
 
 import json
 import os
@@ -66,22 +77,24 @@ _BACKEND_FILE = "nyl_backend.tf"
 _SCRATCH_FILE = "zz_nyl_override.tf"
 """Override files apply in lexical order, and this one must be last."""
 _REAL_BACKEND = "real-backend.json"
+"""Where `BACKEND_RECORD`, the backend settings that `init` saved, is moved while the scratch state is in use."""
 _PREAMBLE = "encountered problems during initiali"
 """Part of a generic error that precedes the specific ones."""
 _PLAIN_ERROR = re.compile(r"Error [a-z]|Failed to ")
 """The start of an error that is not a diagnostic, such as `Error refreshing state:`."""
 _LOCATION = re.compile(r"^\s*on (.+? line \d+)[,:]", re.MULTILINE)
+"""Captures `main.tf line 3` in `on main.tf line 3, in module "vpc":`."""
 _CANNOT_CREATE_STATE = re.compile(r'loading state:? (failed to lock azure state|writing "gs://[^"]+\.tflock" failed)')
 """During `init`, the azurerm and gcs backends take the lock only to create a state that they did not find."""
 _SETUP_COMMANDS = ("init", "workspace", "plan")
-"""While `plan` runs, it shows only progress and errors. Its changes are shown afterwards."""
+"""The commands that run in `as_setup`. `plan` is included because its changes are printed only after it has exited."""
 _INIT = ("init", "-input=false", "-no-color")
 _THROUGH_TERRAGRUNT = ("init", "plan", "apply", "destroy", "import", "refresh", "console")
 """The commands that need Terragrunt's hooks and `extra_arguments`."""
 
 
 class Purpose(Enum):
-    """The operation for which a module is initialized. Terragrunt's `exclude` can forbid the last two."""
+    """The operation for which a module is initialized. Terragrunt's `exclude` can forbid `APPLY` and `DESTROY`."""
 
     VALIDATE = "validate"
     """The caller runs `init`, without the backend."""
@@ -95,7 +108,7 @@ class Preparation(Struct, frozen=True):
 
     purpose: Purpose = Purpose.INSPECT
     before_init: "Callable[[Workdir], None] | None" = None
-    """With Terragrunt, it is called after `init`, which assembles the module."""
+    """Called once the module's files exist: before `init`, or after it with Terragrunt, which generates them."""
     keeps_mocks: bool = False
     """Whether Terragrunt may use `mock_outputs`."""
     may_lack_state: bool = False
@@ -116,7 +129,7 @@ class Workdir(Struct, frozen=True, dict=True):
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
-    """If false, commands use an empty scratch state in place of the backend. See `with_workspace`."""
+    """False while commands use the scratch state, because the workspace or its state does not exist."""
     terragrunt: "TerragruntSession | None" = None
 
     @property
@@ -185,7 +198,10 @@ class Workdir(Struct, frozen=True, dict=True):
         return replace(self, variables={**self.variables, **variables})
 
     def run(self, *arguments: str, translate: Callable[[bytes], str | None] | None = None) -> ToolResult:
-        """Run the tool and show its output. Raises TerraformError if it is interrupted or cannot start."""
+        """Run the tool and show its output. Raises TerraformError if it is interrupted or cannot start.
+
+        `translate` receives each line of stdout and returns the text to show, or None.
+        """
         argv = self._argv(arguments)
 
         def start(command: NativeCommand) -> ToolResult:
@@ -205,6 +221,7 @@ class Workdir(Struct, frozen=True, dict=True):
     ) -> ToolResult:
         """Run the tool and capture its stdout. Raises TerraformError if it is interrupted or cannot start.
 
+        `variables` are additional environment variables. The default, `PRIVATE`, clears the user's `TF_CLI_ARGS`.
         `keep` receives each chunk of stdout and returns the bytes to capture.
         """
         argv = self._argv(arguments)
@@ -268,6 +285,7 @@ class Workdir(Struct, frozen=True, dict=True):
 
     @property
     def _direct_variables(self) -> Mapping[str, str]:
+        """The environment variables for a command that bypasses Terragrunt, including those that Terragrunt sets."""
         return self.environment if self.terragrunt else self.variables
 
     def _argv(self, arguments: Sequence[str]) -> list[str]:
@@ -275,6 +293,7 @@ class Workdir(Struct, frozen=True, dict=True):
         return [str(self.binary.path), *(arguments if arguments[0] == "apply" else self._with_var_files(arguments))]
 
     def _with_var_files(self, arguments: Sequence[str]) -> Sequence[str]:
+        """Insert `var_options` after the subcommand, such as `plan`, if it accepts them."""
         if not self.var_options:
             return arguments
         start = next((index for index, word in enumerate(arguments) if not word.startswith("-")), 0)
@@ -423,7 +442,7 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
         cleanup.callback(session.mocks.restore)
         session.mocks.remove()
     locked_before_init = locked_providers(workdir.folder)
-    # A hook may select another workspace, whose state exists.
+    # Do not assume an empty state if a hook runs after `init`: it may select another workspace, whose state exists.
     may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
     workdir = replace(workdir, terragrunt=session)
     backend_type = session.config.backend[0]
@@ -445,6 +464,7 @@ def _run_init(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Wor
         workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
         if may_lack_state and _lacks_state(workdir, result):
             show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
+            # Repeat `init`, because it stopped before it installed the providers.
             workdir = _without_backend(_in_init_directory(workdir))
             workdir, result = _init_with_cache_fallback(workdir, "-backend=false")
         if result.exit_code != 0:
@@ -473,9 +493,10 @@ def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdi
 
 
 def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
-    """Run `init` in the default workspace, because a missing one would fail or be created, depending on the backend.
+    """Run `init` in the default workspace, and if that fails, in the unit's workspace.
 
-    Falls back to the unit's workspace: the default one may be unsupported (`remote`, `cloud`) or access-restricted.
+    The unit's workspace may not exist yet, and then `init` would fail or create it, depending on the backend. But the
+    default workspace may be unsupported (`remote`, `cloud`) or access-restricted.
     """
     if not _declares_workspace(workdir):
         return workdir.init(*arguments)
@@ -485,6 +506,7 @@ def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     in_declared = workdir.init(*arguments)
     if in_declared.exit_code == 0:
         return in_declared
+    # Both failed. If only the default workspace lacks a state, its error would hide why the unit's cannot be read.
     if cannot_create_state(in_default) and not _lacks_workspace(workdir):
         return in_declared
     return in_default
@@ -587,7 +609,10 @@ def _backend_options(workdir: Workdir, settings: Mapping[str, Any]) -> tuple[str
 
 
 def _backend_file_option(workdir: Workdir, file: Path) -> str:
-    """Return the option for a file of backend settings. The tool would read a path with `=` as `NAME=VALUE`."""
+    """Return the option for a file of backend settings.
+
+    The tool would read a path that contains `=` as `NAME=VALUE`, so such a file is passed through a symlink.
+    """
     if "=" in str(file):
         workdir.data.mkdir(exist_ok=True)
         link = Path(tempfile.mkdtemp(prefix="backend-", dir=workdir.data), file.name.replace("=", "-"))

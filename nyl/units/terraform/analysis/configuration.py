@@ -1,5 +1,11 @@
 """Read the declarations and variable values of a Terraform or OpenTofu module without running the tool.
 
+`read_module(tree, "infra/app")` returns a `Module`, whose properties list its backend, variables and outputs. These
+contain only literals: any other expression, such as `var.name`, becomes `UNKNOWN`.
+
+`RootVariables` supplies a root module's variables to the evaluator. The evaluator has a separate marker for an unknown
+value, the string `ANY`, which can also be part of a longer string. `either([a, b])` is a value that may be `a` or `b`.
+
 Parsed files are cached by blob id, and the parser is imported only on a cache miss.
 """
 
@@ -32,6 +38,7 @@ _SHARED_VERSION_FILES = (".tool-versions", *MISE_FILES, ".prototools", "aqua.yam
 _TOOL_ENTRY = re.compile(
     rb"""^[ \t-]*(?:name: *|\[?tools\.)?["']?(?:[\w:/-]*[:/])?(?:open)?(terraform|tofu)["'\s=@\]]""", re.MULTILINE
 )
+"""Captures the tool in lines such as `terraform 1.9.0`, `opentofu = "1.8"` and `- name: hashicorp/terraform@v1.9.0`."""
 STATE_LOCATION: Mapping[str, Mapping[str, str | None]] = {
     "azurerm": {
         "environment": "public",
@@ -243,7 +250,7 @@ class RootVariables:
         return _layered_value(value, self._spec_values, name)
 
     def environment(self, name: str, default: Value) -> Value:
-        """Return the value of an environment variable."""
+        """Return the value of an environment variable. One that comes from the runner or a secret can be anything."""
         env = self._spec.get("env", {})
         patterns = [pattern for field in ("passthrough", "optional", "secrets") for pattern in env.get(field, ())]
         values = _value(env.get("values", {}))
@@ -259,6 +266,7 @@ class RootVariables:
 def _loaded_files(paths: Iterable[str], program: str) -> list[str]:
     visible = {path for path in paths if path.endswith(SUFFIXES) and not posixpath.basename(path).startswith(".")}
     tofu_files = {path for path in visible if path.endswith((".tofu", ".tofu.json"))}
+    # OpenTofu loads `main.tofu` in place of `main.tf`. Terraform ignores `main.tofu`.
     replaced_files = {".tf".join(path.rsplit(".tofu", 1)) for path in tofu_files}
     ignored = replaced_files if program == "tofu" else tofu_files
     return sorted(visible - ignored, key=lambda path: (_is_override(path), path))
@@ -285,7 +293,10 @@ def _merge_files(directory: str, paths: list[str], files: Mapping[str, HclBlock]
 
 
 def _override(blocks: list[HclBlock], override: HclBlock) -> None:
-    """Merge a block of an override file. Unlabeled blocks are appended, and their readers let the last value win."""
+    """Merge a block of an override file into the block with the same type and labels.
+
+    An unlabeled block, such as `locals`, is appended instead. Code that reads these blocks uses the last value.
+    """
     for index, block in enumerate(blocks):
         if override.labels and _identity(block) == _identity(override):
             kept = [nested for nested in block.blocks if not override.nested(nested.type)]
@@ -313,7 +324,7 @@ def _block(path: str, data: Sequence[Any]) -> HclBlock:
 
 
 def _value(data: Any) -> Value:
-    """Replace references, which are resolved only during a run, with `ANY`."""
+    """Convert data to the evaluator's form: `UNKNOWN` and a spec's references, which only a run resolves, are `ANY`."""
     if isinstance(data, Mapping):
         return ANY if REFERENCE_KEYS.intersection(data) else {name: _value(item) for name, item in data.items()}
     if isinstance(data, list | tuple):
@@ -322,6 +333,7 @@ def _value(data: Any) -> Value:
 
 
 def _layered_value(value: Value, layer: Value, name: str) -> Value:
+    """Override a variable's value with `layer`, a map of assignments. An unknown layer may or may not override it."""
     return either([value, ANY]) if layer == ANY else layer.get(name, value)
 
 

@@ -1,4 +1,17 @@
-"""Evaluate a module's expressions as far as possible without providers or state, and report the files they read."""
+"""Evaluate a module's expressions as far as possible without providers or state, and report the files they read.
+
+For `file("${var.stage}.json")`, a `Scope` looks up the variable and reports `dev.json` to its `FileReads`. Start with
+`Scope.attribute`, and use `Scope.children` to enter the modules that a module calls.
+
+An expression is `[kind, detail, *operands]`, such as `["call", ["file", LINE], PATH]`. Its value is JSON-like data that
+describes every possible result:
+
+* `ANY` is an unknown value, or unknown text inside a string.
+* A `Choice` is one of several values. `either` builds one, `options` lists its values, and `apply` calls a function
+  with each of them. `FAILURE` is the empty choice: the expression has no result.
+* `{ANY: item}` is a collection with unknown keys or of unknown length.
+* A callable is an object whose attributes are evaluated on demand: `var("stage")` returns `var.stage`.
+"""
 
 import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -30,10 +43,10 @@ from nyl.units.terraform.analysis.values import (
 
 
 class Frame(Struct, frozen=True):
-    """The context of an expression."""
+    """Where an expression is evaluated: its file, and the variables of the enclosing loops and templates."""
 
     files: tuple[str, ...]
-    """The file that contains the expression, preceded by those that render it as a template."""
+    """The expression's file comes last. Inside `templatefile`, the callers precede it: `("main.tf", "init.tpl")`."""
     names: Mapping[str, Value] = {}
     """Loop and template variables."""
     ignores_errors: bool = False
@@ -45,9 +58,10 @@ class Frame(Struct, frozen=True):
 
 
 class Scope:
-    """One call of a module. `argument(name, default)` supplies its input variables.
+    """Evaluates the expressions in one call of a module.
 
-    `workspace` is a value, or a function that returns it when an expression needs it.
+    `argument(name, default)` returns an input variable's value. `workspace` is the value of `terraform.workspace`, or a
+    function that returns it on demand. `callers` has the directories of the calling modules, to detect a cycle.
     """
 
     def __init__(
@@ -66,6 +80,7 @@ class Scope:
         self._blocks = {(block.type, *block.labels): block for block in module.blocks}
         self._locals = {name: block for block in module.of_type("locals") for name in block.attributes}
         self._values: dict[tuple[int, str], Value] = {}
+        """Evaluated attributes, by `id(block)` and name."""
         self._variables: dict[str, Value] = {}
         self._children: dict[int, list[Scope]] = {}
         path = posixpath.relpath(f"/{module.directory}", f"/{reads.root}")
@@ -92,7 +107,7 @@ class Scope:
         return self._values[key]
 
     def instances(self, block: HclBlock, frame: Frame) -> list[Frame]:
-        """Return the context of each instance of a block. Terraform validates a block even if it has no instances."""
+        """Return one frame per element of a block's `for_each`, with `each` or a `dynamic` block's iterator set."""
         if "for_each" not in block.attributes or block.type == "locals":
             return [frame]
         name = "each"
@@ -100,11 +115,12 @@ class Scope:
             name = str(block.attributes["iterator"][1]) if "iterator" in block.attributes else "".join(block.labels)
         pairs = list(elements(self.evaluate(block.attributes["for_each"], frame)))
         if not pairs:
+            # Terraform validates a block even if it has no instances, so evaluate it once without a key or value.
             pairs = [(FAILURE, FAILURE)]
         return [frame.bind({name: {"key": key, "value": value}}) for key, value in pairs]
 
     def children(self, call: HclBlock) -> list["Scope"]:
-        """Return the local modules that a `module` block can refer to."""
+        """Return the local modules that a `module` block can refer to: several if its `source` is not fully known."""
 
         def argument(name: str, default: Value) -> Value:
             return self.attribute(call, name) if name in call.attributes else default
@@ -122,7 +138,7 @@ class Scope:
         return self._children[id(call)]
 
     def evaluate(self, expression: Expression, frame: Frame) -> Value:
-        """Evaluate an expression."""
+        """Return an expression's value, and report the files that it reads."""
         kind, detail, *operands = expression
         if kind == "literal":
             return detail
@@ -143,6 +159,7 @@ class Scope:
         return _combine(kind, detail, [self.evaluate(operand, frame) for operand in operands])
 
     def _name(self, name: str, frame: Frame) -> Value:
+        """Evaluate the first name of a reference, such as `var` in `var.stage` or `aws_vpc` in `aws_vpc.main.id`."""
         is_in_template = len(frame.files) > 1  # a template sees only the variables that are passed to it
         if name in frame.names or is_in_template:
             return frame.names.get(name, ANY)
@@ -164,7 +181,7 @@ class Scope:
         return self._variables[name]
 
     def _convert(self, constraint: Expression, value: Value) -> Value:
-        """Apply a type constraint, which creates sets and fills in optional attributes."""
+        """Apply a variable's type, such as `set(string)`. That creates sets and fills in optional attributes."""
         match constraint:
             case ["call", ["optional", _], inner, *default]:  # optional(string, "default")
                 if value is None and default:
@@ -190,7 +207,7 @@ class Scope:
         return value
 
     def _object(self, *address: str) -> Value:
-        """Return a resource's configured arguments, or a module call's outputs."""
+        """Return the configured arguments of a resource or data source, or the outputs of a module call."""
         block = self._blocks.get(address)
         if block is None:
             return ANY
@@ -203,6 +220,10 @@ class Scope:
         return either(values) if values else ANY
 
     def _loop(self, names: Sequence[str], operands: Sequence[Expression], frame: Frame) -> Value:
+        """Evaluate `{for key, value in source : map_key => result if condition}`.
+
+        The list form has no `map_key`, and evaluates to `{ANY: result}`.
+        """
         key_name, value_name = names
         source, condition, result, *map_key = operands
         collection = self.evaluate(source, frame)
@@ -234,6 +255,7 @@ class Scope:
         return apply(function, *arguments) if function else ANY
 
     def _read(self, function: str, arguments: Sequence[Value], location: Location, frame: Frame) -> Iterator[Value]:
+        """Report the files that a function such as `file` or `fileset` reads, and yield its possible results."""
         paths, pattern_or_variables, *_ = arguments
         for path in _possible_strings(paths):
             if function == "fileset":
@@ -242,6 +264,7 @@ class Scope:
                 continue
             files = self._reads.file(path, location, optional=frame.ignores_errors or function == "fileexists")
             if function == "templatefile":
+                # Evaluate each template too, because it may read more files. Skip one that is already being rendered.
                 names = {key: apply(lookup, pattern_or_variables, key) for key, _ in elements(pattern_or_variables)}
                 for file, template in self._reads.templates(set(files) - set(frame.files)):
                     inner = Frame((*frame.files, file), names, frame.ignores_errors)

@@ -1,4 +1,14 @@
-"""Match the paths in a Terraform configuration against the repository and collect the files they refer to."""
+"""Match the paths in a Terraform configuration against the repository and collect the files they refer to.
+
+The evaluator passes each path that it finds to a method of `FileReads`, and callers read the collected sets afterwards:
+
+    file("policy.json")                 adds that file to `required`
+    file("policies/${unknown}.json")    adds every match to `possible`
+    file(unknown)                       adds the call's location to `unbounded`
+
+Two characters in a path are placeholders. `ANY` stands for unknown text, and `CLONE` for the absolute path of the
+repository root, which differs between machines.
+"""
 
 import fnmatch
 import json
@@ -24,12 +34,14 @@ _GLOB_TOKEN = re.compile(r"\*\*/|\*\*|\[[^\]]+\]|\\.|.", re.DOTALL)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]", ANY: ".*"}
 _MAX_DECODED_BYTES = 32 * 1024
 _FILE_CALL = re.compile(rb"[$%]\{.*\b(?:template)?file\w*\s*\(", re.DOTALL)
+"""Matches a template that may read a file, as in `${filebase64(`."""
 
 
 class FileReads:
-    """The files that a root module reads. Paths are relative to `root`, where the tool runs, and may contain `ANY`.
+    """The files that a root module reads.
 
-    `listed` contains the data files that the unit selects explicitly with `spec.files`.
+    Paths in the configuration are relative to `root`, the root module's directory. Collected and returned paths are
+    relative to the repository root. `listed` has the files other than modules that the unit selects with `spec.files`.
     """
 
     def __init__(self, tree: SourceTree, root: str, program: str, listed: frozenset[str] = frozenset()) -> None:
@@ -42,16 +54,21 @@ class FileReads:
         self.loaded: dict[str, Module] = {}
         """The modules by directory."""
 
+        # Existing files, which become the unit's inputs:
         self.required: set[str] = set()
+        """The files whose paths are fully known."""
         self.possible: set[str] = set()
+        """The files that match a partly unknown path, or a string that only looks like a path."""
 
+        # Paths and patterns from the configuration, which need not exist:
         self.sought: set[str] = set()
-        """The paths and patterns that were looked up, whether or not the repository has them."""
+        """All that were looked up."""
         self.needed: set[str] = set()
-        """The files that functions read, and the modules and patterns for which the repository has no files."""
+        """Those that the module depends on: each file that a function reads, and unmatched modules and patterns."""
         self.optional: set[str] = set()
-        """The files whose absence the module handles, as with `fileexists` or `try`."""
+        """Those whose absence the module handles, as with `fileexists` or `try`."""
 
+        # Locations that may need a warning:
         self.unbounded: set[Location] = set()
         """Paths that could refer to any file."""
         self.outside: set[Location] = set()
@@ -61,13 +78,16 @@ class FileReads:
         """The `archive_file` blocks, with each path that they may pack."""
 
     def absolute(self, path: str) -> str:
-        """Evaluate `abspath`."""
+        """Evaluate Terraform's `abspath`: `../shared` in the root module `infra/app` is `CLONE/infra/shared`."""
         if path[:1] in ("/", ANY):
             return path
         return posixpath.normpath(path if path[:1] == CLONE else posixpath.join(CLONE, self.root, path))
 
     def add(self, path: str) -> str | None:
-        """Add a path from the repository root, if it exists, with its symlinks. Returns the resolved path."""
+        """Add a path from the repository root to `required`, if it exists, with the symlinks that lead to it.
+
+        Returns the resolved path, or None if it is outside the repository or the symlinks form a loop.
+        """
         resolved = self.tree.resolve(path)
         self.required.update(resolved.symlinks)
         if resolved.path is not None:
@@ -87,7 +107,10 @@ class FileReads:
         return self.loaded[directory]
 
     def modules(self, caller: str, source: str, location: Location) -> list[Module]:
-        """Add the modules that a local `source` can refer to. One in a submodule is opaque, like a remote one."""
+        """Add and return the modules that a local `source` in the directory `caller` can refer to.
+
+        A module in a Git submodule is not read or returned, just like a remote module.
+        """
         source = source.replace("\\", "/")
         path = self._locate(source if source.startswith(ANY) else posixpath.join(CLONE, caller, source), location)
         if path is None:
@@ -123,7 +146,7 @@ class FileReads:
         return list(matches)
 
     def decode(self, path: str) -> Value:
-        """Return the strings in a committed JSON or YAML file, because they may be paths."""
+        """Decode a committed JSON or YAML file. Its strings may be paths, and all other scalars become `ANY`."""
         located = self._locate(path, None) if is_known(path) else None
         return ANY if located is None else self.tree.parse("terraform-data/2", [located], _decode).get(located, ANY)
 
@@ -147,7 +170,10 @@ class FileReads:
         return to_set(names) if is_static else ANY
 
     def mention(self, path: str, *, narrow: bool = False) -> None:
-        """Add the file or directory that a string refers to, if any. With `narrow`, `spec.files` can select a part."""
+        """Add to `possible` the file or directory that a string refers to, if there is one.
+
+        With `narrow`, add only the files that `spec.files` selects, unless it selects none of them.
+        """
         located = self._locate(path, None)
         if located is None:
             return
@@ -159,14 +185,14 @@ class FileReads:
             self.possible.update(*(self._narrow(matches) if narrow else matches).values())
 
     def has_files(self, path: str) -> bool:
-        """Return whether the repository has a file, or more than placeholders in a directory. It adds no input."""
+        """Return whether a path is a tracked file, or a directory with more than dotfiles. This adds no input."""
         located = self._locate(path, None)
         if located is None:
             return False
         return any(match == located or not is_hidden(match) for match in self._match_under(located))
 
     def templates(self, paths: Iterable[str]) -> Iterator[tuple[str, HclBlock]]:
-        """Parse the templates that may call a file function."""
+        """Parse the templates that may call a file function. A template with a syntax error could read any file."""
         calls = self.tree.parse("terraform-template-calls/1", paths, lambda data: bool(_FILE_CALL.search(data)))
         for path, template in parse_files(self.tree, filter(calls.get, calls), "template").items():
             if TEMPLATE in template.attributes:
@@ -179,7 +205,10 @@ class FileReads:
         return list(filter(None, (self._locate(path, location) for path in paths)))
 
     def _locate(self, path: str, location: Location | None) -> str | None:
-        """Convert a path to one from the repository root. Absolute paths mean the same in any checkout."""
+        """Convert a path to one from the repository root and add it to `sought`. Returns None if that is impossible.
+
+        If the path is unbounded or leaves the repository, `location` is recorded for a warning, unless it is None.
+        """
         if path.startswith(("/", "~")):  # needs no warning, because it means the same in any checkout
             return None
         # In "${path.module}${var.name}" the unknown part begins with the separator.
@@ -213,7 +242,7 @@ class FileReads:
         return self._match(literal_glob(path), "(?:/.*)?" if path else ".*")
 
     def _match(self, glob: str, suffix: str = "") -> _Matches:
-        """Map each path that matches a glob, followed by a regex, to the symlinks and the file needed to read it."""
+        """Match the paths that consist of `glob` followed by the regular expression `suffix`."""
         if (glob, suffix) in self._matches:
             return self._matches[glob, suffix]
         tokens = _GLOB_TOKEN.findall(glob)
@@ -221,6 +250,7 @@ class FileReads:
         is_recursive = "**" in glob or ANY in glob
         matches: _Matches = {}
         for path, mode, entries in self._walk(_fixed_prefix(tokens), ()):
+            # The tree does not list a submodule's files, so a submodule matches if the glob can reach into it.
             is_reachable_submodule = mode == _SUBMODULE and (is_recursive or path.count("/") < glob.count("/"))
             if re.fullmatch(regex, path, re.DOTALL) or is_reachable_submodule:
                 matches[path] = entries
@@ -228,6 +258,10 @@ class FileReads:
         return matches
 
     def _walk(self, path: str, ancestors: tuple[str, ...]) -> Iterator[tuple[str, str, tuple[str, ...]]]:
+        """Yield the path, the Git mode and the entries (see `_Matches`) of each file at or under `path`.
+
+        Symlinks are followed, except back to `ancestors`, the directories that are already being walked.
+        """
         resolved = self.tree.resolve(path)
         real = resolved.path
         if real is None or real in ancestors:
@@ -244,7 +278,7 @@ class FileReads:
 
 
 def is_hidden(path: str) -> bool:
-    """Return whether a file may only keep an empty directory in Git, as `.gitkeep` does."""
+    """Return whether a path is a dotfile. Like `.gitkeep`, it may exist only to keep an empty directory in Git."""
     return posixpath.basename(path).startswith(".")
 
 
@@ -273,6 +307,7 @@ def _decode(content: bytes) -> Value:
 
 def _fixed_prefix(tokens: list[str]) -> str:
     """Return the part of a glob that has no wildcard: `a/b` for `a/b/c*.json`, or all of `a/b/c.json`."""
+    # The last character of a token is the token itself, or the character that a backslash escapes.
     unescaped = "".join(ANY if token in _WILDCARDS or token[0] == "[" else token[-1] for token in tokens)
     prefix, wildcard, _ = unescaped.partition(ANY)
     return posixpath.dirname(prefix) if wildcard else prefix
@@ -285,6 +320,7 @@ def _regex(token: str) -> str:
 
 
 def _expand_braces(pattern: str) -> list[str]:
+    """Expand `*.{yml,yaml}` to `*.yml` and `*.yaml`."""
     match = re.search(r"(?<!\\)\{([^{}]*)\}", pattern)
     if match is None:
         return [pattern]

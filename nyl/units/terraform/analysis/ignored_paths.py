@@ -1,4 +1,9 @@
-"""Find the paths that a module reads, but that Git ignores, such as the results of a build."""
+"""Find the paths that a module reads, but that Git ignores, such as the results of a build.
+
+For example, `filemd5("dist/app.zip")` works after a local build, but fails in a clone if `.gitignore` lists `dist/`.
+
+In evaluated paths, `ANY` stands for unknown text, and `CLONE` for the absolute path of the repository root.
+"""
 
 import os
 import posixpath
@@ -18,10 +23,7 @@ _AMBIGUOUS_ARGUMENTS = ("filename", "source")
 
 
 def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, worktree: Path) -> list[str]:
-    """Return the ignored paths and patterns that the blocks read and do not write, from the repository root.
-
-    A path need not exist in the `worktree`, unless the module can do without it.
-    """
+    """Return the ignored paths and globs that the blocks read and do not write, from the repository root."""
     read = _read_by_functions(blocks, reads, worktree)
     # Functions read their files during the plan, but a program can create the file that an argument refers to.
     if not any(runs_program(block) for _, block in blocks):
@@ -32,6 +34,7 @@ def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, wo
         is_written_by_init = ".terraform" in path.split("/")
         if is_written_by_init or _is_written(path, written) or _is_tracked_or_external(reads.tree, path):
             continue
+        # An untracked path that exists is ignored. For a missing one, the `.gitignore` files decide.
         glob = path.replace(ANY, "*")
         if _has_content(worktree / glob) or _matches_gitignore(reads.tree, glob):
             ignored.append(glob)
@@ -42,6 +45,7 @@ def _read_by_functions(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileRead
     for scope, block in blocks:
         if _calls_file_function(block):
             list(block_arguments(scope, block, Frame((block.location.file,))))  # `reads` records the paths
+    # The module works without an optional file, as in `try(file(...), "")`, so that file counts only if it exists.
     existing_optional = {path for path in reads.optional if (worktree / path).is_file()}
     return (reads.needed - reads.optional) | existing_optional
 
@@ -77,12 +81,13 @@ def _strings(scope: Scope, block: HclBlock, *names: str) -> Iterator[str]:
 
 
 def _located(reads: FileReads, paths: Sequence[str]) -> set[str]:
+    """Convert paths to ones from the repository root, and omit those outside it."""
     root = f"{CLONE}/"
     return {path.removeprefix(root) for path in map(reads.absolute, paths) if path.startswith(root)}
 
 
 def _is_written(path: str, written: set[str]) -> bool:
-    """Return whether the module writes a file, or a file in a directory. An unknown part can be any text."""
+    """Return whether a written path may be `path`, or be in the directory `path`."""
     read = path.replace(ANY, "*")
     files = (file.replace(ANY, "*") for file in written)
     return any(fnmatchcase(file, read) or fnmatchcase(read, file) or file.startswith(f"{read}/") for file in files)
@@ -92,6 +97,7 @@ def _is_tracked_or_external(tree: SourceTree, path: str) -> bool:
     resolved = tree.resolve(path).path  # None if it leads outside the repository or into a symlink loop
     if resolved is None or resolved in tree.entries or tree.submodules_above(resolved):
         return True
+    # A directory with only dotfiles, such as `.gitkeep`, does not count as tracked.
     return not all(map(is_hidden, tree.files(resolved)))
 
 

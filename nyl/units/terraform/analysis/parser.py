@@ -1,6 +1,11 @@
 """Convert HCL, Terraform's JSON syntax and templates to the syntax tree of `nyl.units.terraform.analysis.syntax`.
 
-tree-sitter-hcl does the parsing: it is much faster than python-hcl2 and needs no grammar compilation at start-up.
+An expression becomes a tuple `(kind, detail, *operands)`. For example, `file(var.path)` on line 7 becomes:
+
+    ("call", ("file", 7), ("get", None, ("name", "var"), ("literal", "path")))
+
+tree-sitter-hcl ("the grammar") does the parsing: it is much faster than python-hcl2 and needs no grammar compilation at
+start-up. `_CONVERTERS` maps its node types to the functions that convert them.
 """
 
 import json
@@ -39,7 +44,7 @@ class _Block(NamedTuple):
 
 
 def parse(format: Format, content: bytes) -> Sequence[Any]:
-    """Parse a file into `[type, labels, line, attributes, blocks]`."""
+    """Parse a file into `[type, labels, line, attributes, blocks]`. An invalid file has one block, `SYNTAX_ERROR`."""
     text = content.decode("utf-8-sig", errors="replace")
     try:
         if format == "hcl":
@@ -119,7 +124,7 @@ def _unknown_result(operand: Expression) -> Expression:
 
 
 def _terms(node: Node) -> list[Expression]:
-    """The grammar lists `.name` and `[key]` as siblings of the term that they apply to."""
+    """Convert a node's children. The grammar lists `.name` and `[key]` as siblings of the term that they apply to."""
     terms: list[Expression] = []
     for child in node.named_children:
         if child.type in _POSTFIX:
@@ -136,6 +141,7 @@ def _postfix(term: Expression, node: Node) -> Expression:
         return ("get", None, term, ("literal", _text(node.children[-1])))
     if node.type == "splat":
         return _unknown_result(term)
+    # The index is either an expression, `list[0]`, or has the legacy form `list.0`.
     (key,) = _operands(node.children[0]) or [("literal", int(_text(node)[1:]))]
     return ("get", None, term, key)
 
@@ -146,9 +152,9 @@ def _operation(node: Node) -> Expression:
 
 
 def _conditional(node: Node) -> Expression:
-    # The grammar nests `a ? b : c ? d : e` to the left, whereas HCL nests it to the right.
     condition, *results = _children(node, "expression")
     if_true, if_false = map(_expression, results)
+    # The grammar reads `a ? b : c ? d : e` as `(a ? b : c) ? d : e`. Regroup it as in HCL: `a ? b : (c ? d : e)`.
     while condition.children[0].type == "conditional":
         a, b, c = _children(condition.children[0], "expression")
         condition = a
@@ -169,12 +175,14 @@ def _object(node: Node) -> Expression:
     operands: list[Expression] = []
     for element in _children(node, "object_elem"):
         key, value = _operands(element)
+        # The key in `{a = 1}` is a string, whereas the key in `{(a) = 1}` refers to a variable.
         is_bare = element.children[0].children[0].type == "variable_expr" and key[0] == "name"
         operands += [("literal", key[1]) if is_bare else key, value]
     return ("map", None, *operands)
 
 
 def _loop(intro: Node, *operands: Expression) -> Expression:
+    """Convert a loop that begins with `for key, value in collection`. If it has no key, that name is empty."""
     names = ["", *map(_text, _children(intro, "identifier"))][-2:]
     return ("for", names, *_operands(intro), *operands)
 
@@ -211,6 +219,7 @@ def _literal_text(node: Node, source: bytes) -> list[Expression]:
 
 
 def _enclosed(node: Node) -> Expression:
+    """Parse the template between a node's first and last child, such as its quotes."""
     return _template(node, node.children[0].end_byte, node.children[-1].start_byte)
 
 
@@ -263,7 +272,10 @@ def _shift_lines(expression: Expression, count: int) -> Expression:
 
 
 def _json_blocks(kind: str, labels: Sequence[str], label_count: int, value: Any, text: str) -> Iterator[_Block]:
-    """Objects are tuples of pairs here, because a JSON configuration may repeat a key."""
+    """Yield the blocks in a JSON value. Each label is a level of nesting, as in `{"aws_vpc": {"main": {...}}}`.
+
+    Objects are tuples of pairs here, because a JSON configuration may repeat a key. `text` is the whole file.
+    """
     if isinstance(value, list):
         for item in value:
             yield from _json_blocks(kind, labels, label_count, item, text)

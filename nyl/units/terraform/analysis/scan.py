@@ -1,4 +1,11 @@
-"""Evaluate a root module and the local modules that it calls, and collect the files that they can read."""
+"""Evaluate a root module and the local modules that it calls, and collect the files that they can read.
+
+`scan_root` finds the files that functions read, as in `file("policy.json")`, and those that arguments refer to, as in
+`source_dir = "../lambda"`. They become inputs of the unit, so that editing one runs the unit again. An input that nyl
+cannot track, such as a remote module on a branch, produces a warning.
+
+In evaluated strings, `ANY` stands for unknown text, and `CLONE` for the absolute path of the repository root.
+"""
 
 import posixpath
 import re
@@ -43,7 +50,7 @@ _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 
 
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
-    """Return a root module's inputs, with every declared file that it cannot read as `unused`."""
+    """Return a root module's inputs. `unused` has the unit's declared files that the module certainly does not read."""
     root = request.root
     declared = frozenset(request.declared)
     reads = FileReads(tree, root, request.program, frozenset(request.listed))
@@ -88,12 +95,13 @@ def _file_warnings(request: RootScan, reads: FileReads, programs: Sequence[Locat
 
 
 def _workspace(module: Module, variables: RecordingVariables) -> Value:
+    """Return `terraform.workspace`. With the `cloud` and `remote` backends, it may differ from the selected name."""
     can_rename = module.backend is not None and module.backend.name in ("cloud", "remote")
     return either([variables.workspace(), ANY]) if can_rename else variables.workspace()
 
 
 def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
-    """Return the calls of remote modules that can change without a commit."""
+    """Return the calls of remote modules that can change without a commit, by name."""
     unpinned: dict[str, Location] = {}
     for scope in scopes:
         for call in scope.module.of_type("module"):
@@ -130,7 +138,7 @@ def untracked_warning(location: Location, problem: str, fix: str) -> Diagnostic:
 
 
 def can_move(source: object, version: object) -> bool:
-    """Return whether a remote module can change without a commit."""
+    """Return whether a remote module is unpinned, as with `?ref=main` or `version = "~> 5.0"`."""
     if not is_known(source) or is_local_source(source):
         return False
     if source.startswith(_REPOSITORY):
@@ -179,6 +187,7 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
             pending += [(name, option) for option in value.options]
         elif isinstance(value, list | dict):
             for key, item in elements(value):
+                # A map's key acts as an argument's name. A list has indexes, and a set maps each item to itself.
                 is_map_key = is_known(key) and key != item
                 pending.append((key if is_map_key else name, item))
         elif isinstance(value, str):
@@ -207,6 +216,7 @@ def _expects_path(argument: str) -> bool:
 
 
 def _paths(argument: str, value: str) -> list[str]:
+    """Return the strings that may be paths: the whole value and its words, such as `./run.sh` in `bash ./run.sh`."""
     expects_path = _expects_path(argument)
     if not expects_path and "/" not in value:
         return []
@@ -214,6 +224,7 @@ def _paths(argument: str, value: str) -> list[str]:
     words = {word.replace("*", ANY) for word in candidates if word and "\n" not in word}
     if expects_path:
         return list(words)
+    # In other arguments, a bare "../" is more likely to be data, such as a firewall rule.
     return [word for word in words if "/" in word and word.strip(f"./{ANY}")]
 
 
@@ -224,7 +235,10 @@ def runs_program(block: HclBlock) -> bool:
 
 
 def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
-    """Add files that a script is likely to open: symlink targets, and the rest of a module that runs it."""
+    """Add the files that a script is likely to open.
+
+    These are the targets of the unit's symlinks, and the whole directory of each undeclared module that runs a program.
+    """
     for path in declared:
         if reads.tree.mode(path) == SYMLINK:
             reads.mention(f"{CLONE}/{path}", narrow=True)
@@ -234,7 +248,7 @@ def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
 
 
 def _built_archive_warnings(reads: FileReads) -> Iterator[Diagnostic]:
-    """Report the archives whose contents a program may build. Any other missing path may only be an output."""
+    """Report each `archive_file` whose source is not in Git. Other missing paths may be outputs, and are skipped."""
     problem = (
         "The archive's source is not in Git. If a script builds it, editing that script's inputs may not run the unit."
     )
@@ -250,7 +264,11 @@ def _partial_checkout_warning(location: Location) -> Diagnostic:
 
 
 def path_warnings(reads: FileReads, *, lists_data: bool) -> Iterator[Diagnostic]:
-    """Report unresolved paths. `lists_data` means that `spec.files` accounts for those that cannot be determined."""
+    """Report the paths that could not be resolved to files in the repository.
+
+    `lists_data` means that the unit lists additional files in `spec.files`. nyl then assumes that these cover the paths
+    that it cannot determine, and omits those warnings.
+    """
     fix = "add the files that it can read to `spec.files`"
     if not lists_data:
         for location in reads.unbounded:

@@ -1,8 +1,12 @@
 """Cache the scan of a root module by what it read, across environments, commits and the working tree.
 
-A scan sees only its request, a recording tree and recording variables. It is deterministic, so a result is reused if
-the request is equal and every recorded query has the same answer, including queries that found nothing. Answers are
-stored only as digests. A result that may depend on filtered content stays in memory.
+A *scan* evaluates a module to find its input files. `cached_scan` records each *query* that the scan makes to the tree
+or the variables, such as `("content", "app/main.tf")` or `("value", "stage")`. A scan is deterministic, so its result
+is reused for an equal `RootScan` while every query has the same answer, including queries that found nothing.
+`cached_by_reads` does the same for any function that only reads the tree.
+
+The cache on disk has only digests of the answers. A file is *private* if a Git filter may have decrypted it. A result
+that may depend on a private file is never written to disk.
 """
 
 import hashlib
@@ -52,14 +56,15 @@ class RootScan(Struct, frozen=True):
     root: str
     """`path` with its symlinks resolved."""
     declared: tuple[str, ...]
+    """The files that `spec.files` selects, or by default those under `path`."""
     listed: tuple[str, ...]
-    """The data files that `spec.files` selects explicitly."""
+    """The files other than modules that `spec.files` selects explicitly."""
     spec: Mapping[str, Any]
     """The fields that affect warnings, without the values that differ between environments."""
 
 
 class RecordingVariables:
-    """Records how a scan uses a root module's variables. They are private if a variable file is filtered."""
+    """Records which variables a scan reads. `is_private` means that one of the variable files is private."""
 
     def __init__(self, variables: RootVariables, is_private: bool = False) -> None:
         self.is_private = is_private
@@ -77,12 +82,12 @@ class RecordingVariables:
         return self._variables.workspace
 
     def digest(self, queries: Iterable[Sequence[str]]) -> str:
-        """Identify the answers to some queries, without recording them."""
+        """Hash the current answers to some queries, without recording the queries."""
         return _digest([(query, name, _VARIABLE_QUERIES[query](self._variables, name)) for query, name in queries])
 
 
 class _RecordingTree(SourceTree):
-    """Records the queries to a tree. It has no listing of its own, so any other access raises AttributeError."""
+    """Records the queries to a tree. It skips `SourceTree.__init__`, so an unrecorded access raises AttributeError."""
 
     def __init__(self, tree: SourceTree) -> None:
         self.queries: set[_Query] = set()
@@ -122,6 +127,7 @@ class _RecordingTree(SourceTree):
         return self._tree.parse(namespace, paths, parser)
 
     def remember(self, key: Hashable, compute: Callable[[SourceTree], _T]) -> _T:
+        """Keep a value in memory with its queries, so that a scan that reuses the value also records them."""
 
         def record(tree: SourceTree) -> tuple[_T, set[_Query]]:
             recording = _RecordingTree(tree)
@@ -135,8 +141,10 @@ class _RecordingTree(SourceTree):
 class _ScanCache:
     """The scans of one tree.
 
-    Which variables matter is known only after a scan, so there are two kinds of rows. A request has a list of the sets
-    of variable queries that its scans made. Each set's answers lead to the tree queries and the result.
+    Which variables matter is known only after a scan, so a lookup reads two kinds of rows. `key` hashes the `RootScan`:
+
+        key                               ->  the sets of variable queries that earlier scans made, newest first
+        key + digest of a set's answers   ->  [tree queries, digest of their answers, result]
     """
 
     def __init__(self, tree: SourceTree) -> None:
@@ -158,6 +166,7 @@ class _ScanCache:
         return None
 
     def add(self, key: str, variables: RecordingVariables, queries: set[_Query], result: DiscoveredInputs) -> None:
+        """Store a scan's result with its tree `queries`. Call `find` for the same key first."""
         variable_queries = sorted(map(list, variables.queries))
         name = key + variables.digest(variable_queries)
         older_sets = [each for each in self._variable_sets[key] if each != variable_queries]
@@ -181,6 +190,7 @@ class _ScanCache:
         return None if data is None else json.loads(zlib.decompress(data))
 
     def digest(self, queries: Iterable[Sequence[str]]) -> str:
+        """Hash this tree's answers to some queries."""
         answers = []
         for query, path in queries:
             if (query, path) not in self._answers:
@@ -224,6 +234,7 @@ def cached_by_reads(tree: SourceTree, namespace: str, key: object, compute: Call
 
 
 def _reads_private_files(tree: SourceTree, queries: Iterable[_Query]) -> bool:
+    # `content_id` returns an empty string for a private file.
     return any(tree.content_id(path) == "" for query, path in queries if query == "content")
 
 
