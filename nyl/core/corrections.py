@@ -15,11 +15,13 @@ import yaml
 from nyl.core import pointers
 from nyl.core.text import nearest
 
-_DEEPEST = 8
+_MAX_DEPTH = 8
 """Bounds the descent into recursive schemas."""
-_LONGEST = 160
+_MAX_VALUE_LENGTH = 160
+"""A fix shows an example instead of a corrected value that has more characters."""
 _BOOLEANS = {**dict.fromkeys(("true", "yes", "on", "1"), True), **dict.fromkeys(("false", "no", "off", "0"), False)}
-_NOTHING = object()
+_NO_VALUE = object()
+"""Means that the user wrote no usable value. None cannot mean that, because it is YAML's `null`."""
 _SYNONYMS = {
     "dependsOn": ("after", "dependencies", "needs", "requires"),
     "env": ("environment",),
@@ -46,19 +48,20 @@ class Corrector:
     def wrong_value(self, key: str | int | None, value: Any, schema: Any) -> str:
         """Return the fix for the value of a field, a list item (`key` is its index) or the document (None)."""
         corrected = self._corrected(value, schema)
-        if isinstance(corrected, bool) and isinstance(value, str) and value.lower() in ("true", "false"):
+        is_quoted_boolean = isinstance(value, str) and value.lower() in ("true", "false")
+        if is_quoted_boolean and isinstance(corrected, bool):
             # A quoted template may have printed it. A constant in its place could disable a deployed unit.
             return "write a constant without quotes, and a condition as `'{{ (CONDITION) | native }}'`"
-        if corrected == value or len(_flow(corrected)) > _LONGEST:
-            corrected = self._corrected(_NOTHING, schema)
+        if corrected == value or len(_yaml_line(corrected)) > _MAX_VALUE_LENGTH:
+            corrected = self._example(schema)
         if isinstance(key, str):
-            fix = f"write {self._field(key, corrected, schema)}"
+            fix = f"write {self._field_text(key, corrected, schema)}"
             return f"remove the field, or {fix}" if value is False else fix
-        return f"write the {'document' if key is None else 'item'} as `{_flow(corrected)}`"
+        return f"write the {'document' if key is None else 'item'} as `{_yaml_line(corrected)}`"
 
     def wrong_key(self, key: str, schema: Any) -> str:
         """Return the fix for a mapping key that violates `propertyNames`."""
-        return f"rename it to `{self._corrected(key, {'type': 'string', **self._resolved(schema)})}`"
+        return f"rename it to `{self._corrected(key, self._key_schema(schema))}`"
 
     def missing_field(self, name: str, mapping: Mapping[str, Any], schema: Any) -> str:
         """Return the fix for a required field, which may be present under another name."""
@@ -66,158 +69,202 @@ class Corrector:
         for key in mapping:
             if key not in fields and self.intended_field(key, mapping, schema) == name:
                 return self.unknown_field(key, mapping, schema)
-        field = fields.get(name, {})
-        return f"add {self._field(name, self._corrected(_NOTHING, field), field)}"
+        field_schema = fields.get(name, {})
+        return f"add {self._field_text(name, self._example(field_schema), field_schema)}"
 
     def unknown_field(self, name: str, mapping: Mapping[str, Any], schema: Any) -> str:
         """Return the fix for a field that is misspelt, at the wrong level, or not supported."""
         fields = self._fields(schema)
-        target = self.intended_field(name, mapping, schema)
-        if target is None:
+        intended = self.intended_field(name, mapping, schema)
+        if intended is None:
             return "remove the field, or rename it to one of the valid fields" if fields else "remove the field"
-        if self._is_parent(name, mapping[name], fields[target], is_only_field=len(fields) == 1):
-            nested = self._corrected({name: mapping[name]}, fields[target])
-            return f"move it under `{target}`: {self._field(target, nested, fields[target])}"
-        duration = _duration(name, mapping[name], target)
-        if duration and self._accepts(duration, fields[target]):
-            return f"replace `{name}` with {self._field(target, duration, fields[target])}"
-        if self._accepts(mapping[name], fields[target]):
-            return f"rename `{name}` to `{target}`"
-        corrected = self._corrected(mapping[name], fields[target])
-        return f"replace `{name}` with {self._field(target, corrected, fields[target])}"
+        value = mapping[name]
+        intended_schema = fields[intended]
+        if self._belongs_under(name, value, intended_schema, is_only_field=len(fields) == 1):
+            nested = self._corrected({name: value}, intended_schema)
+            return f"move it under `{intended}`: {self._field_text(intended, nested, intended_schema)}"
+        duration = _duration(name, value, intended)
+        if duration and self._accepts(duration, intended_schema):
+            return f"replace `{name}` with {self._field_text(intended, duration, intended_schema)}"
+        if self._accepts(value, intended_schema):
+            return f"rename `{name}` to `{intended}`"
+        corrected = self._corrected(value, intended_schema)
+        return f"replace `{name}` with {self._field_text(intended, corrected, intended_schema)}"
 
     def intended_field(self, name: str, mapping: Mapping[str, Any], schema: Any) -> str | None:
         """Return the field that an unknown one stands for or belongs in, if there is a likely one."""
         fields = self._fields(schema)
         value = mapping[name]
-        for key, field in fields.items():
-            if self._is_parent(name, value, field, is_only_field=len(fields) == 1):
-                return key
-        absent = [key for key in fields if key not in mapping]
-        fitting = [key for key in absent if self._accepts(value, fields[key])]
-        required = [key for key in self._resolved(schema).get("required", ()) if key in fitting]
-        is_only_unknown = len(mapping.keys() - fields.keys()) == 1
-        close = self.similar_field(name, value, schema)
-        return close if close in absent else required[0] if len(required) == 1 and is_only_unknown else None
+        for field, field_schema in fields.items():
+            if self._belongs_under(name, value, field_schema, is_only_field=len(fields) == 1):
+                return field
+        absent = [field for field in fields if field not in mapping]
+        accepting = [field for field in absent if self._accepts(value, fields[field])]
+        required: list[str] = [field for field in self._resolved(schema).get("required", ()) if field in accepting]
+        similar = self.similar_field(name, value, schema)
+        if similar in absent:
+            return similar
+        unknown = mapping.keys() - fields.keys()
+        if len(unknown) == 1 and len(required) == 1:
+            return required[0]
+        return None
 
     def similar_field(self, name: str, value: Any, schema: Any) -> str | None:
         """Return the field with the closest name. Unless only the spelling differs, prefer one that takes the value."""
         fields = self._fields(schema)
-        if synonym := next((key for key, others in _SYNONYMS.items() if name in others and key in fields), None):
-            return synonym
-        if timed := next((key for key in fields if _duration(name, value, key)), None):
-            return timed
-        close = nearest(name, fields)
-        if close is None or close.lower().rstrip("s") == re.sub(r"[-_]", "", name).lower().rstrip("s"):
-            return close
-        return nearest(name, [key for key, field in fields.items() if self._accepts(value, field)]) or close
+        for field, synonyms in _SYNONYMS.items():
+            if name in synonyms and field in fields:
+                return field
+        for field in fields:
+            if _duration(name, value, field):
+                return field
+        closest = nearest(name, fields)
+        if closest is None:
+            return None
+        if closest.lower().rstrip("s") == _without_separators(name).lower().rstrip("s"):
+            return closest
+        accepting = [field for field, field_schema in fields.items() if self._accepts(value, field_schema)]
+        return nearest(name, accepting) or closest
 
-    def _is_parent(self, name: str, value: Any, schema: Any, *, is_only_field: bool) -> bool:
-        if name in self._fields(schema):
+    def _belongs_under(self, name: str, value: Any, parent_schema: Any, *, is_only_field: bool) -> bool:
+        """Return whether `name: value` is one level too high, such as `path` next to `source` instead of inside it."""
+        if name in self._fields(parent_schema):
             return True
-        return is_only_field and not self._accepts(value, schema) and self._accepts({name: value}, schema)
+        if not is_only_field:
+            return False
+        return not self._accepts(value, parent_schema) and self._accepts({name: value}, parent_schema)
 
-    def _field(self, name: str, value: Any, schema: Any) -> str:
-        text = f"`{_flow({name: value})[1:-1]}`"
-        description = self._resolved(schema).get("description", "").partition(". ")[0].rstrip(".")
-        if not description or not any(isinstance(leaf, _Placeholder) for leaf in _leaves(value)):
+    def _field_text(self, name: str, value: Any, schema: Any) -> str:
+        """Format `name: value` for a message, with the field's description if the user must fill in a placeholder."""
+        text = f"`{_yaml_line({name: value})[1:-1]}`"  # without the braces
+        first_sentence = self._resolved(schema).get("description", "").partition(". ")[0].rstrip(".")
+        if not first_sentence or not any(isinstance(leaf, _Placeholder) for leaf in _leaves(value)):
             return text
-        return f"{text} ({re.sub(r'^[A-Z](?![A-Z])', lambda letter: letter[0].lower(), description)})"
+        description = re.sub(r"^[A-Z](?![A-Z])", lambda letter: letter[0].lower(), first_sentence)
+        return f"{text} ({description})"
 
     def _resolved(self, schema: Any) -> dict[str, Any]:
         """Inline a subschema's local `$ref`."""
-        result = dict(schema) if isinstance(schema, Mapping) else {}
-        for _ in range(_DEEPEST):
-            reference = result.pop("$ref", "")
+        resolved = dict(schema) if isinstance(schema, Mapping) else {}  # a schema can also be `true` or `false`
+        for _ in range(_MAX_DEPTH):
+            reference = resolved.pop("$ref", "")
             with suppress(KeyError, ValueError, TypeError):
-                result = {**pointers.get(self._root, reference[1:]), **result} if reference[:1] == "#" else result
-        return result
+                if reference[:1] == "#":
+                    resolved = {**pointers.get(self._root, reference[1:]), **resolved}
+        return resolved
 
     def _fields(self, schema: Any) -> Mapping[str, Any]:
         return dict(self._resolved(schema).get("properties", {}))
 
+    def _key_schema(self, property_names: Any) -> dict[str, Any]:
+        return {"type": "string", **self._resolved(property_names)}
+
+    def _example(self, schema: Any, depth: int = 0) -> Any:
+        return self._corrected(_NO_VALUE, schema, depth)
+
     def _corrected(self, value: Any, schema: Any, depth: int = 0) -> Any:
         """Return a value of the schema that resembles `value`, or an example for _NOTHING."""
-        if _NOTHING not in _leaves(value) and self._accepts(value, schema):
+        if _NO_VALUE not in _leaves(value) and self._accepts(value, schema):
             return value
-        if depth > _DEEPEST:
+        if depth > _MAX_DEPTH:
             return _Placeholder("<value>")
-        forms = self._forms(self._resolved(schema))
-        candidates = [self._in_form(value, form, depth + 1) for form in forms]
-        valid = (each for each in candidates if self._accepts(each, schema) and not isinstance(each, _Placeholder))
-        return candidates[0] if value is _NOTHING else next(valid, candidates[0])
+        alternatives = self._alternatives(self._resolved(schema))
+        candidates = [self._convert(value, alternative, depth + 1) for alternative in alternatives]
+        if value is not _NO_VALUE:
+            for candidate in candidates:
+                if self._accepts(candidate, schema) and not isinstance(candidate, _Placeholder):
+                    return candidate
+        return candidates[0]
 
-    def _forms(self, schema: dict[str, Any]) -> list[dict[str, Any]]:
-        """Split a schema into its alternatives, each with at most one type."""
-        rest = {key: each for key, each in schema.items() if key not in ("anyOf", "oneOf")}
-        forms = []
-        for branch in map(self._resolved, schema.get("anyOf") or schema.get("oneOf") or [{}]):
-            form = {**rest, **branch, "required": [*rest.get("required", ()), *branch.get("required", ())]}
-            form["properties"] = {**branch.get("properties", {}), **rest.get("properties", {})}
-            types = form.get("type", "object" if form["properties"] else None)
-            forms += [{**form, "type": name} for name in (types if isinstance(types, list) else [types])]
-        return forms
+    def _alternatives(self, schema: dict[str, Any]) -> list[dict[str, Any]]:
+        """Split a schema by `anyOf`, `oneOf` and `type`. Each part has `required`, `properties` and a single `type`."""
+        shared = {keyword: setting for keyword, setting in schema.items() if keyword not in ("anyOf", "oneOf")}
+        branches = schema.get("anyOf") or schema.get("oneOf") or [{}]
+        alternatives = []
+        for branch in map(self._resolved, branches):
+            merged = {**shared, **branch, "required": [*shared.get("required", ()), *branch.get("required", ())]}
+            merged["properties"] = {**branch.get("properties", {}), **shared.get("properties", {})}
+            types = merged.get("type", "object" if merged["properties"] else None)
+            alternatives += [{**merged, "type": type_name} for type_name in _as_list(types)]
+        return alternatives
 
-    def _in_form(self, value: Any, form: dict[str, Any], depth: int) -> Any:
-        if "const" in form:
-            return form["const"]
-        if "enum" in form:
-            choices = {str(choice): choice for choice in form["enum"]}
-            close = nearest(str(value), choices) if isinstance(value, str) else None
-            return choices[close] if close else _Placeholder(f"<{'|'.join(choices)}>")
-        if value is _NOTHING and form.get("examples"):
-            return form["examples"][0]
-        # `true` or an empty value says nothing about the intended list or mapping.
-        content = _NOTHING if value is None or isinstance(value, bool) or value in ("", [], {}) else value
-        if form["type"] == "array":
-            return self._list(content, form, depth)
-        if form["type"] == "object":
-            return self._mapping(self._entries(content, form), form, depth)
-        kind = "true|false" if form["type"] == "boolean" else form["type"] or "value"
-        valid = (each for each in _spellings(value, form) if self._accepts(each, form))
-        return next(valid, form["examples"][0] if form.get("examples") else _Placeholder(f"<{kind}>"))
+    def _convert(self, value: Any, alternative: dict[str, Any], depth: int) -> Any:
+        """Convert a value to an alternative's type. The result is a guess, which the schema may still reject."""
+        if "const" in alternative:
+            return alternative["const"]
+        if "enum" in alternative:
+            choices = {str(choice): choice for choice in alternative["enum"]}
+            closest = nearest(str(value), choices) if isinstance(value, str) else None
+            return choices[closest] if closest else _Placeholder(f"<{'|'.join(choices)}>")
+        if value is _NO_VALUE and alternative.get("examples"):
+            return alternative["examples"][0]
+        if alternative["type"] not in ("array", "object"):
+            return self._corrected_scalar(value, alternative)
+        if isinstance(value, bool) or value in (None, "", [], {}):
+            value = _NO_VALUE
+        if alternative["type"] == "array":
+            return self._corrected_list(value, alternative, depth)
+        return self._corrected_mapping(self._as_entries(value, alternative), alternative, depth)
 
-    def _list(self, value: Any, form: dict[str, Any], depth: int) -> list[Any]:
-        items = value if isinstance(value, list) else [value]
-        if isinstance(value, str) and not self._accepts(value, form.get("items", {})):
-            items = re.split(r"[,\s]+", value.strip())
-        schemas = [*form.get("prefixItems", ()), *[form.get("items", {})] * len(items)]
+    def _corrected_scalar(self, value: Any, alternative: dict[str, Any]) -> Any:
+        type_name = "true|false" if alternative["type"] == "boolean" else alternative["type"]
+        examples = alternative.get("examples")
+        fallback = examples[0] if examples else _Placeholder(f"<{type_name or 'value'}>")
+        valid = (spelling for spelling in _spellings(value, alternative) if self._accepts(spelling, alternative))
+        return next(valid, fallback)
+
+    def _corrected_list(self, value: Any, alternative: dict[str, Any], depth: int) -> list[Any]:
+        item_schema = alternative.get("items", {})
+        items = _as_list(value)
+        if isinstance(value, str) and not self._accepts(value, item_schema):
+            items = re.split(r"[,\s]+", value.strip())  # as in `dependsOn: db, cache`
+        schemas = [*alternative.get("prefixItems", ()), *[item_schema] * len(items)]
         return [self._corrected(item, schema, depth) for item, schema in zip(items, schemas, strict=False)]
 
-    def _entries(self, value: Any, form: dict[str, Any]) -> dict[str, Any]:
-        """Interpret a value of any type as the entries of a mapping."""
-        fields = form["properties"]
+    def _as_entries(self, value: Any, alternative: dict[str, Any]) -> dict[str, Any]:
+        """Interpret a value of any type as the entries of a mapping, which `_corrected_mapping` then completes."""
+        fields = alternative["properties"]
         if isinstance(value, dict):
             return value
-        if value is _NOTHING and (fields or form["required"]):
+        if value is _NO_VALUE and (fields or alternative["required"]):
             return {}
         if isinstance(value, list) or (not fields and "=" in str(value)):
-            return dict(entry for item in (value if isinstance(value, list) else [value]) for entry in _pairs(item))
+            return dict(entry for item in _as_list(value) for entry in _pairs(item))
         if not fields:
-            return {_Placeholder("<name>"): _NOTHING}
-        names = form["required"] or fields
-        return {next((name for name in names if self._accepts(value, fields.get(name, {}))), next(iter(names))): value}
+            return {_Placeholder("<name>"): _NO_VALUE}
+        candidates = list(alternative["required"] or fields)
+        accepting = (field for field in candidates if self._accepts(value, fields.get(field, {})))
+        return {next(accepting, candidates[0]): value}
 
-    def _mapping(self, entries: dict[str, Any], form: dict[str, Any], depth: int) -> dict[str, Any]:
-        fields = form["properties"]
-        others = form.get("additionalProperties", {})
-        result: dict[Any, Any] = {}
-        if others is False and entries and fields and not entries.keys() & fields.keys():
-            holders = [key for key, field in fields.items() if self._accepts(entries, field)]
-            entries = {holders[0]: entries} if holders else entries
+    def _corrected_mapping(self, entries: dict[str, Any], alternative: dict[str, Any], depth: int) -> dict[str, Any]:
+        """Correct each key and value, and add the required fields. Drop a forbidden key that resembles no field."""
+        fields = alternative["properties"]
+        allows_other_keys = alternative.get("additionalProperties") is not False
+        if not allows_other_keys and entries and not entries.keys() & fields.keys():
+            parents = [field for field, field_schema in fields.items() if self._accepts(entries, field_schema)]
+            if parents:
+                entries = {parents[0]: entries}
+        corrected: dict[Any, Any] = {}
         for key, value in entries.items():
-            name = key if key in fields or others is not False else self.intended_field(key, entries, form)
+            is_allowed = key in fields or allows_other_keys
+            name = key if is_allowed else self.intended_field(key, entries, alternative)
             if name in fields:
-                result[name] = self._corrected(value, fields[name], depth)
+                corrected[name] = self._corrected(value, fields[name], depth)
             elif name is not None:
-                names = {"type": "string", **self._resolved(form.get("propertyNames"))}
-                name = key if isinstance(key, _Placeholder) else self._corrected(key, names, depth)
-                # `secrets: [api-key]` names the value, from which the key `API_KEY` is derived.
-                result[name] = self._corrected(key if value is _NOTHING and name != key else value, others, depth)
-        needed = form["required"] or ([] if result else list(fields)[:1])
-        return result | {
-            name: self._corrected(_NOTHING, fields.get(name, {}), depth) for name in needed if name not in result
-        }
+                corrected |= self._corrected_free_form_entry(key, value, alternative, depth)
+        fields_to_show = alternative["required"]
+        if not fields_to_show and not corrected:
+            fields_to_show = list(fields)[:1]  # an example instead of `{}`
+        missing = [field for field in fields_to_show if field not in corrected]
+        return corrected | {field: self._example(fields.get(field, {}), depth) for field in missing}
+
+    def _corrected_free_form_entry(self, key: str, value: Any, schema: dict[str, Any], depth: int) -> dict[Any, Any]:
+        """Correct an entry whose key the user chooses, such as a variable's name. `schema` is the mapping's."""
+        key_schema = self._key_schema(schema.get("propertyNames"))
+        corrected_key = key if isinstance(key, _Placeholder) else self._corrected(key, key_schema, depth)
+        if value is _NO_VALUE and corrected_key != key:
+            value = key
+        return {corrected_key: self._corrected(value, schema.get("additionalProperties", {}), depth)}
 
 
 def _duration(name: str, value: Any, field: str) -> str | None:
@@ -225,7 +272,7 @@ def _duration(name: str, value: Any, field: str) -> str | None:
     match = _TIME_FIELD.fullmatch(name)
     if match is None or not str(value).isdecimal():
         return None
-    if re.sub(r"[-_]", "", match["field"]).lower() != field.lower():
+    if _without_separators(match["field"]).lower() != field.lower():
         return None
     return f"{value}{match['unit'][0].lower()}"
 
@@ -234,30 +281,44 @@ def _pairs(item: Any) -> Iterator[tuple[str, Any]]:
     """Read a list item as mapping entries: `A=b`, `{name: A, value: b}`, `{A: b}` or a bare key."""
     if not isinstance(item, dict):
         key, equals, value = str(item).partition("=")
-        yield key, value if equals else _NOTHING
+        yield key, value if equals else _NO_VALUE
     elif "name" in item:
-        rest = {key: value for key, value in item.items() if key != "name"}
-        yield str(item["name"]), rest.get("value", rest or _NOTHING)
+        other_entries = {key: value for key, value in item.items() if key != "name"}
+        yield str(item["name"]), item.get("value", other_entries or _NO_VALUE)
     else:
         yield from item.items()
 
 
-def _spellings(value: Any, form: Mapping[str, Any]) -> Iterator[Any]:
+def _spellings(value: Any, schema: Mapping[str, Any]) -> Iterator[Any]:
     """Yield the scalars that the user may have meant."""
     if isinstance(value, list) and len(value) == 1:
         value = value[0]
     if not isinstance(value, str | int | float) or value == "":
         return
     text = str(value).lower() if isinstance(value, bool) else str(value)
-    if form["type"] == "boolean" and text.lower() in _BOOLEANS:
+    if schema["type"] == "boolean" and text.lower() in _BOOLEANS:
         yield _BOOLEANS[text.lower()]
-    elif form["type"] in ("integer", "number") and re.fullmatch(r"-?\d{1,18}(\.\d{1,18})?", text):
+    elif schema["type"] in ("integer", "number") and re.fullmatch(r"-?\d{1,18}(\.\d{1,18})?", text):
         number = float(text) if "." in text else int(text)
-        yield min(max(number, form.get("minimum", number)), form.get("maximum", number))
-    elif form["type"] == "string":
-        words = re.findall(r"[^\W_]+", text.partition("=")[0])
-        yield from (text, "_".join(words).upper() if "=" in text else text.lower() if text.isalnum() else text)
-        yield from ("-".join(words).lower(), "_".join(words).upper())
+        yield min(max(number, schema.get("minimum", number)), schema.get("maximum", number))
+    elif schema["type"] == "string":
+        name, equals, _ = text.partition("=")
+        words = re.findall(r"[^\W_]+", name)
+        yield text
+        if equals:
+            yield "_".join(words).upper()  # `token=abc` -> `TOKEN`
+        elif text.isalnum():
+            yield text.lower()  # `DB` -> `db`
+        yield "-".join(words).lower()  # `My Var` -> `my-var`
+        yield "_".join(words).upper()  # `my-var` -> `MY_VAR`
+
+
+def _without_separators(name: str) -> str:
+    return re.sub(r"[-_]", "", name)
+
+
+def _as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [value]
 
 
 def _leaves(value: Any) -> Iterator[Any]:
@@ -268,8 +329,8 @@ def _leaves(value: Any) -> Iterator[Any]:
         yield value
 
 
-def _flow(value: Any) -> str:
+def _yaml_line(value: Any) -> str:
     """Format a value as one line of YAML."""
     plain = json.loads(json.dumps(value, default=str))  # PyYAML cannot represent a placeholder's class
     text = yaml.safe_dump([plain], default_flow_style=True, sort_keys=False, allow_unicode=True, width=2**30)
-    return " ".join(text.strip()[1:-1].splitlines())
+    return " ".join(text.strip()[1:-1].splitlines())  # without the brackets of `[plain]`

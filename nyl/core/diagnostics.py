@@ -66,9 +66,12 @@ class Diagnostic:
 def merged_environments(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
     """Merge the diagnostics that differ only in their environment, such as one typo in a unit that several select."""
     groups: dict[Diagnostic, dict[str | None, Diagnostic]] = {}
-    for each in diagnostics:
-        key = replace(each, environment="", related=None) if each.environment else each
-        groups.setdefault(key, {}).setdefault(each.environment, each)
+    for diagnostic in diagnostics:
+        key = diagnostic
+        if diagnostic.environment:
+            key = replace(diagnostic, environment="", related=None)
+        by_environment = groups.setdefault(key, {})
+        by_environment.setdefault(diagnostic.environment, diagnostic)
     return [merged(list(group.values())) for group in groups.values()]
 
 
@@ -130,7 +133,7 @@ class NylErrors(NylError):
     def __init__(self, problems: Iterable[NylError]) -> None:
         self._problems = tuple(problems)
         first = self._problems[0].diagnostic
-        with untraced_errors():  # each problem is already in the trace
+        with untraced_errors():  # creating an error logs it for `--verbose`, so each problem is already logged
             super().__init__(first.code, first.message, first.fix)
         self.diagnostic = first
 

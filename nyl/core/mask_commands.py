@@ -14,10 +14,10 @@ from nyl.core.text import without_colours, without_moves
 
 _NAME = "add-mask"
 _COMMAND = r"(?i)::add-mask(?: [^:]*(?::[^:]+)*)?::|(?P<legacy>##\[add-mask(?: [^\]]*)?\])"
-_LINE_START = r"\s*|.*\((?:local|remote)-exec\):\s*"
+_OWN_LINE_PREFIX = r"\s*|.*\((?:local|remote)-exec\):\s*"
 """What precedes a command that has its own line: indentation, or the prefix of a Terraform provisioner."""
-_WORD = r"""[^\s"'`$\\]+\s*"""
-"""A value that cannot be the source code of a script, as in a plan that shows `echo "::add-mask::$token"`."""
+_LITERAL_WORD = r"""[^\s"'`$\\]+\s*"""
+"""One word without shell syntax. It matches `s3cret`, but not the end of `echo "::add-mask::$token"`."""
 _ESCAPES = {"%0D": "\r", "%0A": "\n", "%25": "%"}
 _LEGACY_ESCAPES = {"%3B": ";", "%5D": "]", **_ESCAPES}
 """`%25` is last in both, so that `%250A` is not a newline."""
@@ -35,14 +35,14 @@ def requested_values(text: str) -> list[str]:
     """Return the values that the commands in a text mask."""
     if not mentions_command(text):
         return []
-    values = (value for line in re.split("[\r\n]", text) for value in _values(_plain(line)))
+    values = (value for line in re.split("[\r\n]", text) for value in _values_in_line(_without_terminal_codes(line)))
     return [value for value in dict.fromkeys(values) if value.strip()]
 
 
 def is_command(line: str) -> bool:
     """Return whether a line consists of a command. Like the runner, nyl does not show such a line."""
-    command = re.search(_COMMAND, _plain(line)) if mentions_command(line) else None
-    return command is not None and _starts_line(command)
+    command = re.search(_COMMAND, _without_terminal_codes(line)) if mentions_command(line) else None
+    return command is not None and _has_own_line(command)
 
 
 def without_commands(output: bytes) -> bytes:
@@ -61,12 +61,12 @@ def without_value(line: str, mask: str) -> str:
     return line[: command.end()] + mask
 
 
-def _plain(line: str) -> str:
+def _without_terminal_codes(line: str) -> str:
     return without_colours(without_moves(line))
 
 
-def _starts_line(command: re.Match[str]) -> bool:
-    return re.fullmatch(_LINE_START, command.string[: command.start()]) is not None
+def _has_own_line(command: re.Match[str]) -> bool:
+    return re.fullmatch(_OWN_LINE_PREFIX, command.string[: command.start()]) is not None
 
 
 def _is_quoted(command: re.Match[str]) -> bool:
@@ -74,19 +74,21 @@ def _is_quoted(command: re.Match[str]) -> bool:
     return '"' in command.string[: command.start()]
 
 
-def _values(line: str) -> Iterator[str]:
+def _values_in_line(line: str) -> Iterator[str]:
     command = re.search(_COMMAND, line)
     if command is None:
         return
     written = line[command.end() :]
-    is_legacy_command = command["legacy"] and not _is_quoted(command)
-    if not (is_legacy_command or _starts_line(command) or re.fullmatch(_WORD, written)):
+    is_unquoted_legacy = command["legacy"] and not _is_quoted(command)
+    is_certain = is_unquoted_legacy or _has_own_line(command)
+    if not is_certain and not re.fullmatch(_LITERAL_WORD, written):
         return
-    value = written
-    for escape, character in (_LEGACY_ESCAPES if command["legacy"] else _ESCAPES).items():
-        value = value.replace(escape, character)
-    yield value
-    yield written  # few scripts escape a value, so `%25` may be part of it
+    escapes = _LEGACY_ESCAPES if command["legacy"] else _ESCAPES
+    unescaped = written
+    for escape, character in escapes.items():
+        unescaped = unescaped.replace(escape, character)
+    yield unescaped
+    yield written
 
 
 class RequestedMasks:

@@ -26,6 +26,8 @@ from typing import Any
 from urllib.parse import quote, quote_plus, unquote
 from weakref import WeakSet
 
+from msgspec import Struct
+
 from nyl.core.canonical import canonical_json, digest
 from nyl.core.mask_commands import requested_masks
 
@@ -33,28 +35,30 @@ MASK = "***"
 SHORTEST_MASKED = 4
 SHORTEST_RUNNER_VALUE = 6
 
-_DISTINCTIVE = 8
-_WRAPPED_AT = (64, 76)
+_SHORTEST_DISTINCTIVE = 8
+"""A string of this length is unlikely to occur by chance."""
 _SHORTEST_NUMBER = 6
-_WRAPPABLE = 16
-_WRAP = re.compile(r"([ \t]*\r?\n[ \t]*)")
-_ARMOUR = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
+_SHORTEST_WRAPPED = 16
+"""A form of this length is also found if a tool has wrapped it across lines."""
+_BASE64_LINE_WIDTHS = (64, 76)
+_LINE_BREAK_WITH_INDENT = re.compile(r"([ \t]*\r?\n[ \t]*)")
+_PEM_BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
 _LINE_ENDS = re.compile(r"\r\n|\r|\n")
 _URL_PASSWORD = re.compile(r"""(://[^\s/:@?#"']*:)([^\s/?#"]+)@(?!sha256:)""")
 _PASSWORD_PARAMETER = re.compile(r"""([?&;]password=)([^\s&;"']+)""", re.IGNORECASE)
 _GO_ESCAPES = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
-_STRING = re.compile(r'("(?:[^"\\]|\\.)*")(\s*[:=])?')
-"""A string literal. The second group matches if it is a key."""
+_STRING_LITERAL = re.compile(r'("(?:[^"\\]|\\.)*")(\s*[:=])?')
+"""A string in JSON or HCL. The second group matches the `:` or `=` after a key."""
 _PUBLIC_MEMBERS = re.compile(r'"(?:type|project_id|client_email|universe_domain)"\s*:\s*"[^"]*"')
 """The fields of a Google Cloud key file that also appear in ordinary plans."""
-_PUBLIC_LINE = re.compile(rf"{_ARMOUR.pattern}|(- )?[\w-]+:|apiVersion: v1|kind: Config")
+_PUBLIC_LINE = re.compile(rf"{_PEM_BOUNDARY.pattern}|(- )?[\w-]+:|apiVersion: v1|kind: Config")
 """The lines of a PEM, YAML or kubeconfig file that also appear in ordinary plans."""
 _SETTING = re.compile(r'(- )?"?[a-z][A-Za-z_]{0,19}"?: (true|false|\d\d?)|apiVersion: v1|kind: Config')
 """A line that secret and public files share. A key with digits or hyphens could itself be a password."""
 _LONG_TOKEN = re.compile(r"""(?<![^\s"])[\w.-]{100,}(?![^\s"])""")
 """A word such as a JWT. It has no `/`, because a secret resource ID can end like a public one."""
-_TOKEN_END = 32
-_LIKELY_SECRET = re.compile(
+_TOKEN_END_LENGTH = 32
+_SECRET_NAME = re.compile(
     r"(PASSWORD|PASSWD|TOKEN|APIKEY|SSHPASS|__AUTH)$"
     r"|(^|_)(PASS|PWD|PAT|CREDENTIALS?|CREDS|DSN|WEBHOOK(_URL)?|CONNECTION_STRING|AUTH_CONFIG|KUBE_?CONFIG_DATA)$"
     r"|_(KEY|CREDENTIALS)_(DATA|JSON|BASE64|B64)$",
@@ -81,7 +85,7 @@ class Masker:
     @property
     def longest(self) -> int:
         """The length of the longest encoded secret, or 0 if there are none."""
-        return self._masked().longest
+        return self._secrets_to_mask().longest
 
     def add(self, *secrets: str) -> None:
         """Register more secrets."""
@@ -103,7 +107,7 @@ class Masker:
 
     def mask_registered(self, text: str) -> str:
         """Replace every secret with `***`, including long ones wrapped across lines."""
-        known = self._masked()
+        known = self._secrets_to_mask()
         if "\n" in text:
             text = known.mask_wrapped(text)
         return known.pattern.sub(MASK, text) if known.occur_in(text) else text
@@ -123,16 +127,16 @@ class Masker:
 
         The remainder is shorter than the longest encoded secret.
         """
-        known = self._masked()
-        keep = max(len(text) - known.longest + 1, 0) if known.longest else len(text)
+        known = self._secrets_to_mask()
+        remainder_start = max(len(text) - known.longest + 1, 0) if known.longest else len(text)
         shown: list[str] = []
         done = 0
         for match in known.pattern.finditer(text) if known.occur_in(text) else ():
-            if match.start() >= keep:
+            if match.start() >= remainder_start:
                 break
             shown += (text[done : match.start()], MASK)
             done = match.end()
-        end = max(done, keep)
+        end = max(done, remainder_start)
         return "".join((*shown, text[done:end])), text[end:]
 
     def reveals(self, value: Any, public: str = "") -> bool:
@@ -143,23 +147,25 @@ class Masker:
         known = self._known
         if public:
             known = _SecretSet(frozenset(secret for secret in known.secrets if secret.strip() not in public))
-        return any(
-            (len(text) >= SHORTEST_MASKED and text in known.secrets) or any(form in text for form in known.distinctive)
-            for text in (*_strings(value), *_numbers(value), *_keys(value))
-        )
+        for text in (*_strings(value), *_numbers(value), *_keys(value)):
+            if len(text) >= SHORTEST_MASKED and text in known.secrets:
+                return True
+            if any(form in text for form in known.distinctive):
+                return True
+        return False
 
     def without_requests(self) -> "Masker":
         """Return a masker that does not depend on which units have run, for data that two jobs compare."""
         return Masker(self._known.secrets)
 
-    def _masked(self) -> "_SecretSet":
+    def _secrets_to_mask(self) -> "_SecretSet":
         return self._known
 
 
-class _TextMasker(Masker):
-    """Masks text that is displayed, and never hashed or compared."""
+class _DisplayOnlyMasker(Masker):
+    """Also applies `hidden_in_display`, so its results must never be hashed or compared."""
 
-    def _masked(self) -> "_SecretSet":
+    def _secrets_to_mask(self) -> "_SecretSet":
         return self._known.for_display
 
 
@@ -180,8 +186,7 @@ class DisplayMasker(Masker):
         self.unhashable = Masker(secrets._known.secrets)
         """The secrets and their hidden members, which a published hash would allow someone to guess."""
         self._names = names
-        self._combined: tuple[_SecretSet, tuple[str, ...], _SecretSet] = (self._known, (), self._known)
-        """The own secrets and the requested values when they were last combined, and the result."""
+        self._cached = _CombinedSecrets(own=self._known, requested=(), combined=self._known)
 
     def add(self, *secrets: str) -> None:
         """Register more secrets."""
@@ -192,8 +197,8 @@ class DisplayMasker(Masker):
         """Mask values in text only."""
         super().add(*values)
         self.portable.add(*values)
-        members = {part for secret in self.secrets._known.secrets for part in _with_parts(secret)}
-        self.unhashable.add(*members.intersection(values))
+        secrets_and_members = {text for secret in self.secrets._known.secrets for text in _with_members(secret)}
+        self.unhashable.add(*secrets_and_members.intersection(values))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
         """Mask the values of secret variables in text only. See `secret_texts`."""
@@ -207,16 +212,25 @@ class DisplayMasker(Masker):
         """Check a JSON value against the secrets, but not the hidden values."""
         return self.secrets.reveals(value, public)
 
-    def _masked(self) -> "_SecretSet":
+    def _secrets_to_mask(self) -> "_SecretSet":
         own = self._known
         requested = requested_masks.values
         if not requested:
             return own.for_display
-        combined = self._combined
-        if combined[:2] != (own, requested):
-            combined = (own, requested, _SecretSet(own.secrets | secret_texts(requested, self._names)))
-            self._combined = combined
-        return combined[2].for_display
+        cached = self._cached
+        if cached.own is not own or cached.requested != requested:
+            combined = _SecretSet(own.secrets | secret_texts(requested, self._names))
+            cached = _CombinedSecrets(own, requested, combined)
+            self._cached = cached
+        return cached.combined.for_display
+
+
+class _CombinedSecrets(Struct, frozen=True):
+    """The union of a masker's own values and all `add-mask` values, which is reused until either changes."""
+
+    own: "_SecretSet"
+    requested: tuple[str, ...]
+    combined: "_SecretSet"
 
 
 def tool_masker(
@@ -235,7 +249,7 @@ def tool_masker(
 def likely_secrets(variables: Mapping[str, str]) -> Iterator[str]:
     """Yield the values whose names suggest a secret, except paths and short values, which are usually settings."""
     for name, value in variables.items():
-        if _LIKELY_SECRET.search(name) and len(value) >= _DISTINCTIVE and not value.startswith("/"):
+        if _SECRET_NAME.search(name) and len(value) >= _SHORTEST_DISTINCTIVE and not value.startswith("/"):
             yield value
 
 
@@ -246,12 +260,14 @@ def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]
     reports.
     """
     values = tuple(values)
-    forms = (form for value in values for form in (value, _decoded(value)))
-    parts = (part for form in forms for part in _with_parts(_PUBLIC_MEMBERS.sub("", form)))
-    lines = {line.strip() for part in parts for line in _LINE_ENDS.split(part)}
-    distinctive = (line for line in lines if len(line) >= SHORTEST_RUNNER_VALUE and not _PUBLIC_LINE.fullmatch(line))
-    short = (text for text in map(str.strip, values) if SHORTEST_MASKED <= len(text) < SHORTEST_RUNNER_VALUE)
-    return {text for text in (*distinctive, *short) if not any(text in name for name in names)}
+    lines: set[str] = set()
+    for value in values:
+        for document in (value, _base64_decoded(value)):
+            for text in _with_members(_PUBLIC_MEMBERS.sub("", document)):
+                lines.update(line.strip() for line in _LINE_ENDS.split(text))
+    long_lines = (line for line in lines if len(line) >= SHORTEST_RUNNER_VALUE and not _PUBLIC_LINE.fullmatch(line))
+    short_values = (text for text in map(str.strip, values) if SHORTEST_MASKED <= len(text) < SHORTEST_RUNNER_VALUE)
+    return {text for text in (*long_lines, *short_values) if not any(text in name for name in names)}
 
 
 def hidden_in_display(texts: Iterable[str], secrets: Iterable[str]) -> set[str]:
@@ -262,7 +278,7 @@ def hidden_in_display(texts: Iterable[str], secrets: Iterable[str]) -> set[str]:
     hidden = {text for text in texts if not _SETTING.fullmatch(text)}
     for secret in secrets:
         for token in _LONG_TOKEN.findall(secret):
-            hidden |= {token, token[-_TOKEN_END:]}
+            hidden |= {token, token[-_TOKEN_END_LENGTH:]}
     return hidden
 
 
@@ -284,18 +300,6 @@ def located_secrets(values: Mapping[str, Any], ranges: Mapping[str, Iterable[tup
             yield text
 
 
-def _whole_words(words: Iterable[str]) -> re.Pattern[str]:
-    return re.compile(rf"(?<!\w)(?:{'|'.join(map(re.escape, words))})(?!\w)")
-
-
-def _decoded(value: str) -> str:
-    """Return the text that a value encodes in base64, or '' if it encodes none."""
-    try:
-        return base64.b64decode(_without_whitespace(value), validate=True).decode()
-    except ValueError:
-        return ""
-
-
 def revealed_secrets(secrets: Mapping[str, Any], value: Any, public: str = "") -> Iterator[str]:
     """Yield the names of the secrets that a JSON value reveals. See `Masker.reveals`."""
     for name, secret in secrets.items():
@@ -315,7 +319,7 @@ def mask_urls(text: str) -> str:
 def url_passwords(text: str) -> Iterator[str]:
     """Yield the passwords of the URLs in a text, unless masking them outside a URL would hide ordinary words."""
     for _, password in (*_URL_PASSWORD.findall(text), *_PASSWORD_PARAMETER.findall(text)):
-        if len(password) >= _DISTINCTIVE and text.count(password) == 1 and password.lower() != "password":
+        if len(password) >= _SHORTEST_DISTINCTIVE and text.count(password) == 1 and password.lower() != "password":
             yield from {password, unquote(password)}
 
 
@@ -339,19 +343,17 @@ class RunnerValues:
         secrets: Iterable[str] = (),
     ) -> None:
         patterns = tuple(public)
-        values = {
-            text
-            for name, value in environ.items()
-            if name.startswith("TF_VAR_") and not any(fnmatchcase(name, pattern) for pattern in patterns)
-            for text in _with_parts(value)
-            if len(text.strip()) >= SHORTEST_RUNNER_VALUE
-        }.difference(names)
+        values: set[str] = set()
+        for name, value in environ.items():
+            if name.startswith("TF_VAR_") and not any(fnmatchcase(name, pattern) for pattern in patterns):
+                values.update(text for text in _with_members(value) if len(text.strip()) >= SHORTEST_RUNNER_VALUE)
+        values.difference_update(names)
         values |= secret_texts(secrets, names)
         words = sorted(text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE)
         self._words = _whole_words(words) if words else None
-        others = values.difference(words)
-        self._in_text = _TextMasker(others)
-        self._in_data = Masker(others)
+        masked_anywhere = values.difference(words)
+        self._in_text = _DisplayOnlyMasker(masked_anywhere)
+        self._in_data = Masker(masked_anywhere)
         self.is_empty = not values
 
     def mask(self, text: str) -> str:
@@ -371,10 +373,13 @@ def mask_address(address: str, masker: Masker, runner_values: RunnerValues | Non
 
     A key from a sensitive output or a runner value gets a suffix that identifies it, as in `disk["***"] (3285d39e)`.
     """
-    identity = _unhashable(masker).mask(address)
-    text = _portable(masker).mask(address)
-    hidden = runner_values.mask_data(text) if runner_values else text
-    return hidden if hidden == identity else f"{hidden} ({digest(identity)[-8:]})"
+    without_secrets = _unhashable(masker).mask(address)
+    masked = _portable(masker).mask(address)
+    if runner_values:
+        masked = runner_values.mask_data(masked)
+    if masked == without_secrets:
+        return masked
+    return f"{masked} ({digest(without_secrets)[-8:]})"
 
 
 def is_ambiguous(address: str, masker: Masker) -> bool:
@@ -393,20 +398,11 @@ def _portable(masker: Masker) -> Masker:
     return masker.portable if isinstance(masker, DisplayMasker) else masker
 
 
-def _with_parts(value: str) -> Iterator[str]:
-    """Yield a variable's value and, for a list or an object in JSON or HCL, its strings."""
-    yield value
-    if value.lstrip().startswith(("[", "{")):
-        for literal in _STRING.finditer(value):
-            with suppress(ValueError):
-                yield from () if literal[2] else [json.loads(literal[1], strict=False)]
-
-
 def combined_masker() -> Masker:
     """Return a masker for the secrets of all live maskers, for output that is not tied to one unit."""
     with _maskers_lock:
         secrets = [secret for masker in _maskers for secret in masker._known.secrets]
-    return _TextMasker((*secrets, *secret_texts(requested_masks.values)))
+    return _DisplayOnlyMasker((*secrets, *secret_texts(requested_masks.values)))
 
 
 class _SecretSet:
@@ -414,8 +410,8 @@ class _SecretSet:
 
     def __init__(self, secrets: frozenset[str], *, is_displayed: bool = False) -> None:
         self.secrets = secrets
-        self._whole = frozenset[str]().union(*map(_forms, secrets))
-        forms: Collection[str] = self._whole.union(*map(_member_forms, secrets))
+        self._forms_without_members = frozenset[str]().union(*map(_secret_forms, secrets))
+        forms: Collection[str] = self._forms_without_members.union(*map(_member_forms, secrets))
         if is_displayed:
             forms = hidden_in_display(forms, secrets)
         # The last line of a wrapped encoding can be a single letter.
@@ -435,15 +431,15 @@ class _SecretSet:
     @cached_property
     def distinctive(self) -> tuple[str, ...]:
         """The encodings that are too long to occur by chance."""
-        return tuple(form for form in self._whole if len(form) >= _DISTINCTIVE)
+        return tuple(form for form in self._forms_without_members if len(form) >= _SHORTEST_DISTINCTIVE)
 
     @cached_property
-    def _wrappable(self) -> re.Pattern[str]:
-        return re.compile("|".join(re.escape(form) for form in self.forms if len(form) >= _WRAPPABLE))
+    def _wrappable_pattern(self) -> re.Pattern[str]:
+        return re.compile("|".join(re.escape(form) for form in self.forms if len(form) >= _SHORTEST_WRAPPED))
 
     @cached_property
     def _compact_forms(self) -> tuple[bytes, ...]:
-        return tuple(_without_whitespace(form) for form in self.forms if len(form) >= _WRAPPABLE)
+        return tuple(_without_whitespace(form) for form in self.forms if len(form) >= _SHORTEST_WRAPPED)
 
     def mask_wrapped(self, text: str) -> str:
         """Mask long secrets split by newlines and indentation, preserving the line structure."""
@@ -452,9 +448,9 @@ class _SecretSet:
         compact = _without_whitespace(text)
         if not any(form in compact for form in self._compact_forms):
             return text
-        parts = _WRAP.split(text)
+        parts = _LINE_BREAK_WITH_INDENT.split(text)
         joined = "".join(parts[::2])
-        spans = deque(match.span() for match in self._wrappable.finditer(joined))
+        spans = deque(match.span() for match in self._wrappable_pattern.finditer(joined))
         offset = 0
         for index in range(0, len(parts), 2):
             line = parts[index]
@@ -464,6 +460,29 @@ class _SecretSet:
 
     def occur_in(self, text: str) -> bool:
         return any(form in text for form in self.forms)
+
+
+def _whole_words(words: Iterable[str]) -> re.Pattern[str]:
+    return re.compile(rf"(?<!\w)(?:{'|'.join(map(re.escape, words))})(?!\w)")
+
+
+def _base64_decoded(value: str) -> str:
+    """Return the text that a value encodes in base64, or '' if it encodes none."""
+    try:
+        return base64.b64decode(_without_whitespace(value), validate=True).decode()
+    except ValueError:
+        return ""
+
+
+def _with_members(value: str) -> Iterator[str]:
+    """Yield a value and its members. For `{"user": "alice"}`, the only member is `alice`."""
+    yield value
+    if value.lstrip().startswith(("[", "{")):
+        for match in _STRING_LITERAL.finditer(value):
+            literal, key_separator = match.groups()
+            if not key_separator:
+                with suppress(ValueError):  # the literal is not valid JSON
+                    yield json.loads(literal, strict=False)
 
 
 def _without_whitespace(text: str) -> bytes:
@@ -489,33 +508,34 @@ def _mask_spans(line: str, offset: int, spans: deque[tuple[int, int]]) -> str:
 def _strings(value: Any) -> Iterator[str]:
     if isinstance(value, str):
         yield value
-    for item in _items(value):
+    for item in _children(value):
         yield from _strings(item)
 
 
 def _numbers(value: Any) -> Iterator[str]:
     if isinstance(value, int | float) and not isinstance(value, bool):
         yield json.dumps(value)
-    for item in _items(value):
+    for item in _children(value):
         yield from _numbers(item)
 
 
 def _keys(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
         yield from value
-    for item in _items(value):
+    for item in _children(value):
         yield from _keys(item)
 
 
-def _items(value: Any) -> Iterable[Any]:
+def _children(value: Any) -> Iterable[Any]:
     if isinstance(value, dict):
         return value.values()
     return value if isinstance(value, list | tuple) else ()
 
 
 @lru_cache(maxsize=4096)
-def _forms(secret: str) -> frozenset[str]:
-    lines = [line.strip() for line in _LINE_ENDS.split(secret) if not _ARMOUR.fullmatch(line.strip())]
+def _secret_forms(secret: str) -> frozenset[str]:
+    """Return the encodings of a secret, of its lines, and of the URL passwords in it."""
+    lines = [line.strip() for line in _LINE_ENDS.split(secret) if not _PEM_BOUNDARY.fullmatch(line.strip())]
     parts = {secret, secret.strip(), *lines, *url_passwords(secret)}
     return frozenset(form for part in parts if len(part) >= SHORTEST_MASKED for form in _encodings(part))
 
@@ -526,9 +546,9 @@ def _member_forms(secret: str) -> frozenset[str]:
 
     They are only masked. An output may contain one, because many members, such as account IDs, are not secret.
     """
-    _, *members = _with_parts(_PUBLIC_MEMBERS.sub("", secret))
+    _, *members = _with_members(_PUBLIC_MEMBERS.sub("", secret))
     lines = (line.strip() for member in members for line in (member, *_LINE_ENDS.split(member)))
-    long = {line for line in lines if len(line) >= _DISTINCTIVE and not _ARMOUR.fullmatch(line)}
+    long = {line for line in lines if len(line) >= _SHORTEST_DISTINCTIVE and not _PEM_BOUNDARY.fullmatch(line)}
     return frozenset(form for line in long for form in _encodings(line))
 
 
@@ -546,7 +566,7 @@ def _encodings(text: str) -> Iterator[str]:
         yield once.replace("${", "$${").replace("%{", "%%{")  # HCL
     yield repr(text)[1:-1]
     yield html.escape(text)
-    yield text.replace("'", "'\\''")
+    yield text.replace("'", "'\\''")  # in single quotes in a shell
     for encoded in (quote(raw, safe=""), quote(raw), quote_plus(raw)):
         yield encoded
         yield re.sub("%[0-9A-F]{2}", lambda match: match[0].lower(), encoded)
@@ -554,15 +574,16 @@ def _encodings(text: str) -> Iterator[str]:
     yield raw.hex().upper()
     for standard in _base64_forms(raw):
         yield standard
-        yield standard.replace("+", "-").replace("/", "_")
+        yield standard.replace("+", "-").replace("/", "_")  # URL-safe base64
 
 
 def _base64_forms(raw: bytes) -> Iterator[str]:
     for before in range(3):
         encoded = base64.b64encode(bytes(before) + raw).decode("ascii")
-        # Keep only the characters that do not depend on the surrounding bytes.
-        yield encoded[(before * 8 + 5) // 6 : (before + len(raw)) * 8 // 6]
+        start = (before * 8 + 5) // 6
+        end = (before + len(raw)) * 8 // 6
+        yield encoded[start:end]
     whole = base64.b64encode(raw).decode("ascii")[: len(raw) * 8 // 6]
-    for width in _WRAPPED_AT:
+    for width in _BASE64_LINE_WIDTHS:
         if len(whole) > width:
             yield from (whole[start : start + width] for start in range(0, len(whole), width))

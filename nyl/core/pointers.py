@@ -79,4 +79,6 @@ def _child(value: Any, token: str, pointer: str) -> Any:
 
 
 def _is_index(token: str) -> bool:
-    return token == "0" or (token.isascii() and token.isdigit() and token[0] != "0" and len(token) < 10)
+    if token.startswith("0"):
+        return token == "0"  # RFC 6901 forbids leading zeros
+    return token.isascii() and token.isdigit() and len(token) < 10

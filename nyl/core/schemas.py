@@ -12,6 +12,9 @@ from nyl.core.stray_text import NO_BREAK_SPACE, has_no_break_space
 if TYPE_CHECKING:
     from nyl.core.corrections import Corrector
 
+_CUSTOM_REASON = "x-reason"
+"""The schema keyword for a custom message."""
+
 
 @dataclass(frozen=True)
 class SchemaProblem:
@@ -72,15 +75,9 @@ class Validator:
             self._compiled = _compile(self._schema)
         if self._compiled.is_valid(value):
             return []
-        errors = list(self._compiled.iter_errors(value))
-        # Other keywords, such as `not`, give misleading results for a value of the wrong type.
-        mistyped = {tuple(error.absolute_path) for error in errors if error.validator == "type"}
-        errors = [error for error in errors if error.validator == "type" or tuple(error.absolute_path) not in mistyped]
-        problems = {problem for error in errors for problem in _problems(error, self._corrector)}
-        # A key with a no-break space is unknown, and makes the intended field appear to be missing.
-        unknown = (split(problem.pointer) for problem in problems if problem.is_unknown_field)
-        mappings = {join("", *path[:-1]) for path in unknown if has_no_break_space(path[-1])}
-        problems = {problem for problem in problems if not (problem.is_missing_field and problem.pointer in mappings)}
+        errors = _only_type_errors_where_mistyped(list(self._compiled.iter_errors(value)))
+        problems = {problem for error in errors for problem in _problems_from(error, self._corrector)}
+        problems = _without_falsely_missing_fields(problems)
         return sorted(problems, key=lambda problem: (problem.pointer, problem.reason))
 
     def _corrector(self) -> "Corrector":
@@ -102,7 +99,25 @@ def _compile(schema: Mapping[str, Any]) -> Any:
     return Draft202012Validator(schema)
 
 
-def _problems(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
+def _only_type_errors_where_mistyped(errors: list[Any]) -> list[Any]:
+    """Drop the other errors of a value with the wrong type, for which keywords such as `not` are misleading."""
+    # Other keywords, such as `not`, give misleading results for a value of the wrong type.
+    mistyped = {tuple(error.absolute_path) for error in errors if error.validator == "type"}
+    return [error for error in errors if error.validator == "type" or tuple(error.absolute_path) not in mistyped]
+
+
+def _without_falsely_missing_fields(problems: set[SchemaProblem]) -> set[SchemaProblem]:
+    """Drop the missing fields of a mapping that has a key with a no-break space (U+00A0).
+
+    A pasted `command` with such a space is an unknown field. It looks correct, but `command` is reported as missing.
+    """
+    unknown_paths = (split(problem.pointer) for problem in problems if problem.is_unknown_field)
+    mappings = {join("", *parents) for *parents, key in unknown_paths if has_no_break_space(key)}
+    return {problem for problem in problems if not (problem.is_missing_field and problem.pointer in mappings)}
+
+
+def _problems_from(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
+    """Translate one error. It can contain several problems, such as one per unknown field."""
     pointer = join("", *error.absolute_path)
     value = error.instance
     schema = error.schema
@@ -123,20 +138,21 @@ def _problems(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[Sche
         return SchemaProblem(
             pointer,
             reason,
-            lambda: corrector().missing_field(name, value, _with_fields(error)),
+            lambda: corrector().missing_field(name, value, _schema_with_fields(error)),
             is_missing_field=True,
             required_field=name if error.validator == "required" else None,
         )
 
-    if "propertyNames" in list(error.absolute_schema_path)[-3:-1] and isinstance(value, str):
+    enclosing_keywords = list(error.absolute_schema_path)[-3:-1]
+    if "propertyNames" in enclosing_keywords and isinstance(value, str):
         yield SchemaProblem(join(pointer, value), _reason(error), lambda: corrector().wrong_key(value, schema))
     elif error.validator == "additionalProperties" and error.validator_value is False:
-        yield from map(unknown, _unknown(value, schema.get("properties", {}), schema.get("patternProperties", {})))
-    elif error.validator in ("oneOf", "anyOf") and _CUSTOM_REASON not in schema and (closest := _closest(error)):
-        for inner in closest:
-            yield from _problems(inner, corrector)
+        yield from map(unknown, _unknown_fields(value, schema))
+    elif alternative_errors := _closest_alternative_errors(error):
+        for inner in alternative_errors:
+            yield from _problems_from(inner, corrector)
     elif error.validator in ("required", "dependentRequired"):
-        yield from starmap(missing, _missing(error))
+        yield from starmap(missing, _missing_fields(error))
     elif error.validator == "type" and isinstance(value, str) and has_no_break_space(value):
         # YAML has read `key: value` as one string.
         yield SchemaProblem(pointer, _reason(error), lambda: NO_BREAK_SPACE.fix)
@@ -144,7 +160,7 @@ def _problems(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[Sche
         yield SchemaProblem(pointer, _reason(error), lambda: _fix(error, corrector()))
 
 
-def _missing(error: Any) -> Iterator[tuple[str, str]]:
+def _missing_fields(error: Any) -> Iterator[tuple[str, str]]:
     """Yield each missing field with its reason."""
     if error.validator == "required":
         yield from (
@@ -159,8 +175,8 @@ def _missing(error: Any) -> Iterator[tuple[str, str]]:
                 yield other, f"is missing the field {other}, which {name} requires"
 
 
-def _with_fields(error: Any) -> Any:
-    """Return the schema that defines the fields. An alternative often only lists the required ones."""
+def _schema_with_fields(error: Any) -> Any:
+    """Return the schema with the `properties`. An alternative such as `{required: [a]}` leaves them to its parent."""
     return error.schema if "properties" in error.schema or error.parent is None else error.parent.schema
 
 
@@ -173,7 +189,8 @@ def _fix(error: Any, corrector: "Corrector") -> str:
         case "not" if "required" in wanted:
             return f"remove `{wanted['required'][0]}`"
         case "oneOf" if not error.context and isinstance(value, dict):
-            exclusive = [name for form in wanted for name in form.get("required", ()) if name in value]
+            required = (name for alternative in wanted for name in alternative.get("required", ()))
+            exclusive = [name for name in required if name in value]
             return f"keep only one of {_listed(dict.fromkeys(exclusive) or value)}"
         case "maxProperties":
             return f"keep only {'one' if wanted == 1 else wanted} of {_listed(value)}"
@@ -183,7 +200,7 @@ def _fix(error: Any, corrector: "Corrector") -> str:
             return "remove the repeated items"
         case "unevaluatedProperties":
             return "remove the unexpected fields"
-        case "not" | None:
+        case "not" | None:  # None: the schema is `false`, which rejects every value
             return "remove it"
         case "type" if isinstance(value, int | float) and error.schema.get("type") == "string":
             # The original spelling is lost: YAML reads `1.10` as 1.1.
@@ -191,7 +208,9 @@ def _fix(error: Any, corrector: "Corrector") -> str:
     return corrector.wrong_value(error.absolute_path[-1] if error.absolute_path else None, value, error.schema)
 
 
-def _unknown(instance: Mapping[str, Any], known: Mapping[str, Any], patterns: Mapping[str, Any]) -> Iterator[str]:
+def _unknown_fields(instance: Mapping[str, Any], schema: Mapping[str, Any]) -> Iterator[str]:
+    known = schema.get("properties", {})
+    patterns = schema.get("patternProperties", {})
     for name in instance:
         if name not in known and not any(re.search(pattern, name) for pattern in patterns):
             yield name
@@ -203,20 +222,29 @@ def _unknown_hint(close: str | None, known: Mapping[str, Any]) -> str:
     return f"valid fields: {', '.join(sorted(known))}" if known else ""
 
 
-def _closest(error: Any) -> list[Any]:
-    """Return the errors of the alternative that has the right type and the fewest errors, if there is one."""
-    branches: dict[int, list[Any]] = {}
+def _closest_alternative_errors(error: Any) -> list[Any]:
+    """For `oneOf` and `anyOf`, return the errors of the alternative that has the right type and the fewest errors.
+
+    Return no errors if `error` itself should be reported: for another keyword, a custom reason, or no such alternative.
+    """
+    if error.validator not in ("oneOf", "anyOf") or _CUSTOM_REASON in error.schema:
+        return []
+    by_alternative: dict[int, list[Any]] = {}
     for inner in error.context:
-        branches.setdefault(inner.schema_path[0], []).append(inner)
-    candidates = [branch for branch in branches.values() if not any(_is_shape(cause, error) for cause in branch)]
+        alternative_index = inner.schema_path[0]
+        by_alternative.setdefault(alternative_index, []).append(inner)
+    candidates = [errors for errors in by_alternative.values() if not _rejects_whole_value(errors, error)]
     return min(candidates, key=len, default=[])
 
 
-def _is_shape(inner: Any, outer: Any) -> bool:
-    return inner.validator in ("type", "const", "enum") and len(inner.absolute_path) == len(outer.absolute_path)
+def _rejects_whole_value(alternative_errors: list[Any], outer: Any) -> bool:
+    """Return whether an alternative expects another type or constant for the value itself, not for a part of it."""
+    depth = len(outer.absolute_path)
+    keywords = (inner.validator for inner in alternative_errors if len(inner.absolute_path) == depth)
+    return any(keyword in ("type", "const", "enum") for keyword in keywords)
 
 
-_KINDS = {
+_TYPE_NAMES = {
     "string": "a string",
     "integer": "an integer",
     "number": "a number",
@@ -225,10 +253,6 @@ _KINDS = {
     "object": "a mapping",
     "null": "null",
 }
-
-
-_CUSTOM_REASON = "x-reason"
-"""The schema keyword for a custom message."""
 
 
 def _reason(error: Any) -> str:
@@ -241,10 +265,10 @@ def _reason(error: Any) -> str:
 
 def _type_reason(expected: Any, error: Any) -> str:
     names = [expected] if isinstance(expected, str) else expected
-    return f"must be {' or '.join(_KINDS[name] for name in names)}, not {_kind_of(error.instance)}"
+    return f"must be {' or '.join(_TYPE_NAMES[name] for name in names)}, not {_describe_value(error.instance)}"
 
 
-def _kind_of(value: Any) -> str:
+def _describe_value(value: Any) -> str:
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -261,7 +285,7 @@ def _short_repr(value: Any) -> str:
     return text if len(text) <= 60 else text[:57] + "..."
 
 
-def _choices(schema: Any) -> str:
+def _valid_fields_hint(schema: Any) -> str:
     names = schema.get("properties", {})
     return f"; valid fields: {_listed(names)}" if names else ""
 
@@ -282,7 +306,7 @@ _REASONS: dict[str, Any] = {
     "minItems": lambda wanted, error: "must not be empty" if wanted == 1 else f"must have at least {wanted} items",
     "maxItems": lambda wanted, error: f"must have at most {wanted} items",
     "minProperties": lambda wanted, error: (
-        f"must not be empty{_choices(error.schema)}" if wanted == 1 else f"must have at least {wanted} fields"
+        f"must not be empty{_valid_fields_hint(error.schema)}" if wanted == 1 else f"must have at least {wanted} fields"
     ),
     "maxProperties": lambda wanted, error: (
         f"must have only one field, but has {_listed(error.instance)}"
