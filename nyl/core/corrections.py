@@ -1,7 +1,15 @@
 """Derive the fix for a schema violation from the schema, keeping as much of the user's value as possible.
 
 `dependsOn: db` becomes `dependsOn: [db]`, and `source: infra` becomes `source: {path: infra}`. A part that cannot be
-derived is a placeholder such as `<string>`, followed by the field's description.
+derived is a placeholder such as `<string>`, followed by the field's description. A fix is a phrase for an error
+message. No file is changed.
+
+For each violation, `schemas.py` calls `wrong_value`, `wrong_key`, `missing_field` or `unknown_field` of a `Corrector`.
+The value that they suggest comes from `_corrected`, which takes three steps:
+
+1. `_alternatives` splits the schema into alternatives with one type each, such as "a string" and "a list of strings".
+2. `_convert` converts the user's value to each alternative. It calls `_corrected` for the items of a list or mapping.
+3. The first result that the schema accepts is suggested.
 """
 
 import json
@@ -39,7 +47,7 @@ class _Placeholder(str):
 
 
 class Corrector:
-    """Builds fixes for one schema. `accepts` validates a value against one of its subschemas."""
+    """Builds fixes for the schema `root`. `accepts(value, schema)` validates a value against one of its subschemas."""
 
     def __init__(self, root: Mapping[str, Any], accepts: Callable[[Any, Any], bool]) -> None:
         self._root = root
@@ -50,7 +58,8 @@ class Corrector:
         corrected = self._corrected(value, schema)
         is_quoted_boolean = isinstance(value, str) and value.lower() in ("true", "false")
         if is_quoted_boolean and isinstance(corrected, bool):
-            # A quoted template may have printed it. A constant in its place could disable a deployed unit.
+            # A template such as `enabled: '{{ CONDITION }}'` renders a string, unless it uses the `native` filter.
+            # Suggesting `enabled: false` would drop the condition, and could disable a deployed unit.
             return "write a constant without quotes, and a condition as `'{{ (CONDITION) | native }}'`"
         if corrected == value or len(_yaml_line(corrected)) > _MAX_VALUE_LENGTH:
             corrected = self._example(schema)
@@ -92,7 +101,7 @@ class Corrector:
         return f"replace `{name}` with {self._field_text(intended, corrected, intended_schema)}"
 
     def intended_field(self, name: str, mapping: Mapping[str, Any], schema: Any) -> str | None:
-        """Return the field that an unknown one stands for or belongs in, if there is a likely one."""
+        """Return the field that the user probably meant by the unknown field `name`, or under which `name` belongs."""
         fields = self._fields(schema)
         value = mapping[name]
         for field, field_schema in fields.items():
@@ -104,13 +113,14 @@ class Corrector:
         similar = self.similar_field(name, value, schema)
         if similar in absent:
             return similar
+        # Pair the only unknown field with the only missing field that accepts its value, as `run` with `command`.
         unknown = mapping.keys() - fields.keys()
         if len(unknown) == 1 and len(required) == 1:
             return required[0]
         return None
 
     def similar_field(self, name: str, value: Any, schema: Any) -> str | None:
-        """Return the field with the closest name. Unless only the spelling differs, prefer one that takes the value."""
+        """Return the field whose name is closest to `name` in meaning or spelling, if any is close."""
         fields = self._fields(schema)
         for field, synonyms in _SYNONYMS.items():
             if name in synonyms and field in fields:
@@ -121,8 +131,10 @@ class Corrector:
         closest = nearest(name, fields)
         if closest is None:
             return None
+        # The names may differ only in case, separators or a plural, as `depends_on` and `dependsOn` do.
         if closest.lower().rstrip("s") == _without_separators(name).lower().rstrip("s"):
             return closest
+        # Otherwise, prefer a similar field that also accepts the value.
         accepting = [field for field, field_schema in fields.items() if self._accepts(value, field_schema)]
         return nearest(name, accepting) or closest
 
@@ -130,6 +142,7 @@ class Corrector:
         """Return whether `name: value` is one level too high, such as `path` next to `source` instead of inside it."""
         if name in self._fields(parent_schema):
             return True
+        # A parent with free-form keys counts only if it has no sibling, as `matchLabels` for `unitSelector: {app: x}`.
         if not is_only_field:
             return False
         return not self._accepts(value, parent_schema) and self._accepts({name: value}, parent_schema)
@@ -140,11 +153,12 @@ class Corrector:
         first_sentence = self._resolved(schema).get("description", "").partition(". ")[0].rstrip(".")
         if not first_sentence or not any(isinstance(leaf, _Placeholder) for leaf in _leaves(value)):
             return text
+        # "The size" becomes "the size", but "URL" keeps its capital.
         description = re.sub(r"^[A-Z](?![A-Z])", lambda letter: letter[0].lower(), first_sentence)
         return f"{text} ({description})"
 
     def _resolved(self, schema: Any) -> dict[str, Any]:
-        """Inline a subschema's local `$ref`."""
+        """Inline a subschema's chain of local `$ref`s, such as `#/$defs/size`. Drop a remote or broken reference."""
         resolved = dict(schema) if isinstance(schema, Mapping) else {}  # a schema can also be `true` or `false`
         for _ in range(_MAX_DEPTH):
             reference = resolved.pop("$ref", "")
@@ -163,7 +177,7 @@ class Corrector:
         return self._corrected(_NO_VALUE, schema, depth)
 
     def _corrected(self, value: Any, schema: Any, depth: int = 0) -> Any:
-        """Return a value of the schema that resembles `value`, or an example for _NOTHING."""
+        """Return a value for the schema that resembles `value`. Examples or placeholders replace each _NO_VALUE."""
         if _NO_VALUE not in _leaves(value) and self._accepts(value, schema):
             return value
         if depth > _MAX_DEPTH:
@@ -200,6 +214,7 @@ class Corrector:
             return alternative["examples"][0]
         if alternative["type"] not in ("array", "object"):
             return self._corrected_scalar(value, alternative)
+        # A boolean or an empty value has no content for a list or mapping.
         if isinstance(value, bool) or value in (None, "", [], {}):
             value = _NO_VALUE
         if alternative["type"] == "array":
@@ -228,10 +243,12 @@ class Corrector:
             return value
         if value is _NO_VALUE and (fields or alternative["required"]):
             return {}
+        # `variables: [size=small]` and `variables: size=small` both mean `{size: small}`.
         if isinstance(value, list) or (not fields and "=" in str(value)):
             return dict(entry for item in _as_list(value) for entry in _pairs(item))
         if not fields:
             return {_Placeholder("<name>"): _NO_VALUE}
+        # Assign a scalar to the first field that accepts it, as `source: infra` to `path`.
         candidates = list(alternative["required"] or fields)
         accepting = (field for field in candidates if self._accepts(value, fields.get(field, {})))
         return {next(accepting, candidates[0]): value}
@@ -241,6 +258,7 @@ class Corrector:
         fields = alternative["properties"]
         allows_other_keys = alternative.get("additionalProperties") is not False
         if not allows_other_keys and entries and not entries.keys() & fields.keys():
+            # No key is known, so the entries may belong one level down: `env: {A: b}` is `env: {values: {A: b}}`.
             parents = [field for field, field_schema in fields.items() if self._accepts(entries, field_schema)]
             if parents:
                 entries = {parents[0]: entries}
@@ -262,6 +280,7 @@ class Corrector:
         """Correct an entry whose key the user chooses, such as a variable's name. `schema` is the mapping's."""
         key_schema = self._key_schema(schema.get("propertyNames"))
         corrected_key = key if isinstance(key, _Placeholder) else self._corrected(key, key_schema, depth)
+        # A list item that is not a valid key becomes the value: `secrets: [api-key]` is `secrets: {API_KEY: api-key}`.
         if value is _NO_VALUE and corrected_key != key:
             value = key
         return {corrected_key: self._corrected(value, schema.get("additionalProperties", {}), depth)}
@@ -283,6 +302,7 @@ def _pairs(item: Any) -> Iterator[tuple[str, Any]]:
         key, equals, value = str(item).partition("=")
         yield key, value if equals else _NO_VALUE
     elif "name" in item:
+        # Without `value`, the other entries are the value: `{name: A, type: b}` is `A: {type: b}`.
         other_entries = {key: value for key, value in item.items() if key != "name"}
         yield str(item["name"]), item.get("value", other_entries or _NO_VALUE)
     else:
@@ -290,7 +310,7 @@ def _pairs(item: Any) -> Iterator[tuple[str, Any]]:
 
 
 def _spellings(value: Any, schema: Mapping[str, Any]) -> Iterator[Any]:
-    """Yield the scalars that the user may have meant."""
+    """Yield the scalars of the schema's type that the user may have meant, in order of preference."""
     if isinstance(value, list) and len(value) == 1:
         value = value[0]
     if not isinstance(value, str | int | float) or value == "":
@@ -322,6 +342,7 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def _leaves(value: Any) -> Iterator[Any]:
+    """Yield the scalars in nested lists and mappings, including the keys."""
     if isinstance(value, dict | list):
         for item in [*value, *value.values()] if isinstance(value, dict) else value:
             yield from _leaves(item)

@@ -1,4 +1,9 @@
-"""Diagnostics and the exceptions that carry them to the CLI."""
+"""Diagnostics and the exceptions that carry them to the CLI.
+
+A `Diagnostic` is one error or warning, with a code such as `NYL-UNIT-UNKNOWN`, a message and a fix. Raise a `NylError`
+to stop at the first error. To report several, add them to `Problems`, whose `raise_any` raises them as `NylErrors`.
+Before diagnostics are printed, `merged_environments` combines those that repeat for several environments.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -49,26 +54,33 @@ class Diagnostic:
     unit: str | None = None
     location: Location | None = None
     related: str | None = None
-    """Another unit that causes the problem, as `environment/unit`. Reports do not include it."""
+    """Another unit that causes the problem, as `environment/unit`. Reports omit this field."""
     on_base: bool = field(default=False, compare=False)
-    """Whether the base branch of a planned pull request has this warning too. nyl sets it."""
+    """Whether a pull request's base branch has this warning too. nyl sets this field when it plans the pull request."""
     quotes_value: bool = field(default=False, compare=False)
-    """Whether the message has part of a rendered value, which may be a password. A tree's index omits it."""
+    """Whether the message quotes part of a rendered manifest, which may be a password.
+
+    Such a warning is not saved with the manifests for reuse by a later render.
+    """
     variables: tuple[str, ...] = field(default=(), compare=False)
-    """The withheld variables that this warning is about. Reports do not include them."""
+    """For a warning that a unit does not receive environment variables, their names. Reports omit this field."""
 
     @property
     def subject(self) -> str | None:
-        """The unit or location shown in parentheses in the headline."""
+        """The unit or location that is printed in parentheses on the diagnostic's first line."""
         return self.unit or (str(self.location) if self.location else None)
 
 
 def merged_environments(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
-    """Merge the diagnostics that differ only in their environment, such as one typo in a unit that several select."""
+    """Merge the diagnostics that differ only in their environment.
+
+    For example, a typo in a unit of both `dev` and `prod` is found twice, but should be printed once.
+    """
     groups: dict[Diagnostic, dict[str | None, Diagnostic]] = {}
     for diagnostic in diagnostics:
         key = diagnostic
         if diagnostic.environment:
+            # `related` contains an environment too. Unlike None, "" does not match a diagnostic without an environment.
             key = replace(diagnostic, environment="", related=None)
         by_environment = groups.setdefault(key, {})
         by_environment.setdefault(diagnostic.environment, diagnostic)
@@ -76,7 +88,7 @@ def merged_environments(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
 
 
 def merged(group: Sequence[Diagnostic]) -> Diagnostic:
-    """Return the first diagnostic with the subjects of all, such as `dev/web, prod/web`. It is only for display."""
+    """Return the first diagnostic, with a list such as `dev/web, prod/web` as its `unit`. Use it only for display."""
     first, *others = group
     if not others:
         return first

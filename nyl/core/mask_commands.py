@@ -1,8 +1,15 @@
 """Read the `add-mask` workflow command of GitHub Actions in a tool's output, and keep the values that it masks.
 
-The runner accepts `::add-mask::VALUE` at the start of a line and `##[add-mask]VALUE` anywhere, in any case and with
-ignored properties. nyl also accepts the first form after other text, because it reads stdout and stderr as one stream
-and tools prefix the output of the scripts that they run.
+A script that obtains a token can hide it in all later output:
+
+    echo "::add-mask::$token"
+
+nyl finds the token with `requested_values`, and a masker stores it in `requested_masks`. `is_command` identifies the
+command's line, which is not shown. `without_value` masks the value in any other line that contains the command.
+
+GitHub's runner accepts `::add-mask::VALUE` at the start of a line, and the legacy form `##[add-mask]VALUE` anywhere. It
+ignores case, and properties as in `::add-mask key=a::VALUE`. nyl also accepts the first form after other text, because
+it reads stdout and stderr as one stream and tools prefix the output of the scripts that they run.
 """
 
 import re
@@ -23,11 +30,11 @@ _LEGACY_ESCAPES = {"%3B": ";", "%5D": "]", **_ESCAPES}
 """`%25` is last in both, so that `%250A` is not a newline."""
 
 MaskListener = Callable[[Sequence[str], Collection[str]], None]
-"""Receives new values, and the names of the unit that printed them and of its environment."""
+"""Receives new values to mask, and the names of their unit and environment, which must stay readable."""
 
 
 def mentions_command(text: str) -> bool:
-    """Return whether a text may contain the command. Most output is only checked with this."""
+    """Return whether a text may contain the command. This quick check lets most output skip the parsing."""
     return _NAME in text.lower()
 
 
@@ -54,7 +61,10 @@ def without_commands(output: bytes) -> bytes:
 
 
 def without_value(line: str, mask: str) -> str:
-    """Replace whatever follows a command with `mask`, as in the line with which `set -x` announces the `echo`."""
+    """Replace the rest of a line after a command with `mask`.
+
+    For example, `set -x` prints `+ echo '::add-mask::s3cret'`, which becomes `+ echo '::add-mask::***`.
+    """
     command = re.search(_COMMAND, line)
     if command is None or _is_quoted(command):
         return line
@@ -70,7 +80,7 @@ def _has_own_line(command: re.Match[str]) -> bool:
 
 
 def _is_quoted(command: re.Match[str]) -> bool:
-    """Return whether the command is probably text in JSON or HCL, whose remainder must stay readable."""
+    """Return whether the command is probably inside a JSON or HCL string. The rest of its line must stay readable."""
     return '"' in command.string[: command.start()]
 
 
@@ -81,6 +91,8 @@ def _values_in_line(line: str) -> Iterator[str]:
     written = line[command.end() :]
     is_unquoted_legacy = command["legacy"] and not _is_quoted(command)
     is_certain = is_unquoted_legacy or _has_own_line(command)
+    # After other text, a match may be a script's source code in a plan. `Logging in... ::add-mask::s3cret` counts,
+    # but `run = "echo ::add-mask::$token"` does not.
     if not is_certain and not re.fullmatch(_LITERAL_WORD, written):
         return
     escapes = _LEGACY_ESCAPES if command["legacy"] else _ESCAPES
@@ -88,11 +100,12 @@ def _values_in_line(line: str) -> Iterator[str]:
     for escape, character in escapes.items():
         unescaped = unescaped.replace(escape, character)
     yield unescaped
+    # Few scripts escape their values, so `%25` may be part of the secret itself. Mask that spelling too.
     yield written
 
 
 class RequestedMasks:
-    """The values that units have masked. Thread-safe."""
+    """The values that units have passed to `add-mask`. Thread-safe."""
 
     def __init__(self) -> None:
         self.values: tuple[str, ...] = ()
@@ -100,7 +113,7 @@ class RequestedMasks:
         self._lock = threading.Lock()
 
     def add(self, values: Sequence[str], names: Collection[str]) -> None:
-        """Record values, and pass the new ones to the listeners."""
+        """Record values, and pass the new ones to each `MaskListener`, with `names`."""
         with self._lock:
             new = [value for value in values if value not in self.values]
             self.values += tuple(new)
@@ -119,4 +132,4 @@ class RequestedMasks:
 
 
 requested_masks = RequestedMasks()
-"""Shared by the whole process, as the runner's masks are by a job. One step of the Action can run several commands."""
+"""Masks last for the whole process, as GitHub's last for a job. nyl's Action can run several commands in one step."""

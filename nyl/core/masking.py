@@ -1,13 +1,21 @@
 """Mask secrets in text that is printed, logged or recorded.
 
+    Masker(["s3cret-42"]).mask("s3cret-42, in base64 czNjcmV0LTQy")  # "***, in base64 ***"
+
+A secret is masked in all its *forms*: the whole value and each line, in the encodings that tools print. The *members*
+of a JSON or HCL secret, which are the strings inside it, are masked too.
+
 Suppose that a unit receives a password, and its tool prints it:
 
-1. `engine/execution/executor.py` gives the unit a `tool_masker` with its secrets. A driver may add more, as
-   `units/terraform/sensitive.py` does for the values that Terraform marks as sensitive.
-2. `units/streams.py` masks the tool's output as it arrives, and `units/execution.py` masks the driver's outcome.
-3. `units/validation.py` masks the plan's addresses, and rejects an ordinary output that `reveals` a secret. The rules
-   compare masked plans, so `public_plan` adds a suffix or the plan's digest to keep two secrets from being equal.
-4. `report/runner_values.py` masks the `RunnerValues` in the whole report before it becomes a comment or an artifact.
+1. `tool_masker` creates the unit's `DisplayMasker`. A driver may add more values, such as Terraform's sensitive ones.
+2. `mask` and `split` hide the password in the tool's output and the driver's result, and `mask_address` hides it in the
+   plan's resource addresses.
+3. If the unit returns the password in an output that is not declared sensitive, `reveals` detects it, and the output is
+   rejected instead of being stored in nyl's state.
+4. `RunnerValues` masks the whole report before it becomes a pull request comment or a workflow artifact.
+
+A *secret variable* is an environment variable that comes from a GitHub secret, or whose name suggests a secret. Its
+value is masked in text, but outputs may contain it. `secret_ranges` locates it in them, so that later jobs can mask it.
 
 Plan digests hash the text that a `Masker` returns, so changing its rules would invalidate saved plans and approvals.
 Put a new rule in `hidden_in_display`, which applies only to the text that people read.
@@ -33,7 +41,9 @@ from nyl.core.mask_commands import requested_masks
 
 MASK = "***"
 SHORTEST_MASKED = 4
+"""Shorter values are never masked, because that would hide ordinary text."""
 SHORTEST_RUNNER_VALUE = 6
+"""The minimum length for masking a `TF_VAR_*` value, or a line or member of a secret variable."""
 
 _SHORTEST_DISTINCTIVE = 8
 """A string of this length is unlikely to occur by chance."""
@@ -45,6 +55,7 @@ _LINE_BREAK_WITH_INDENT = re.compile(r"([ \t]*\r?\n[ \t]*)")
 _PEM_BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
 _LINE_ENDS = re.compile(r"\r\n|\r|\n")
 _URL_PASSWORD = re.compile(r"""(://[^\s/:@?#"']*:)([^\s/?#"]+)@(?!sha256:)""")
+"""Matches `://user:password@`, but not the tag in `oci://image:tag@sha256:...`."""
 _PASSWORD_PARAMETER = re.compile(r"""([?&;]password=)([^\s&;"']+)""", re.IGNORECASE)
 _GO_ESCAPES = {ord(character): f"\\u{ord(character):04x}" for character in "<>&\u2028\u2029"}
 _STRING_LITERAL = re.compile(r'("(?:[^"\\]|\\.)*")(\s*[:=])?')
@@ -54,9 +65,9 @@ _PUBLIC_MEMBERS = re.compile(r'"(?:type|project_id|client_email|universe_domain)
 _PUBLIC_LINE = re.compile(rf"{_PEM_BOUNDARY.pattern}|(- )?[\w-]+:|apiVersion: v1|kind: Config")
 """The lines of a PEM, YAML or kubeconfig file that also appear in ordinary plans."""
 _SETTING = re.compile(r'(- )?"?[a-z][A-Za-z_]{0,19}"?: (true|false|\d\d?)|apiVersion: v1|kind: Config')
-"""A line that secret and public files share. A key with digits or hyphens could itself be a password."""
+"""A line such as `replicas: 1`, which public files contain too. A key with digits or hyphens could be a password."""
 _LONG_TOKEN = re.compile(r"""(?<![^\s"])[\w.-]{100,}(?![^\s"])""")
-"""A word such as a JWT. It has no `/`, because a secret resource ID can end like a public one."""
+"""A word such as a JWT. Words with `/` are excluded, because a secret resource ID can end like a public one."""
 _TOKEN_END_LENGTH = 32
 _SECRET_NAME = re.compile(
     r"(PASSWORD|PASSWD|TOKEN|APIKEY|SSHPASS|__AUTH)$"
@@ -66,14 +77,14 @@ _SECRET_NAME = re.compile(
 )
 
 _maskers: "WeakSet[Masker]" = WeakSet()
+"""Every masker that still exists, for `combined_masker`."""
 _maskers_lock = threading.Lock()
 
 
 class Masker:
     """Masks a run's secrets in the encodings that tools commonly print. Thread-safe.
 
-    Each line of a secret is masked separately, as are its base64, hexadecimal, URL, JSON and HTML encodings. Values
-    under 4 characters are ignored, because masking them would hide ordinary text.
+    Each line of a secret is masked separately, as are its base64, hexadecimal, URL, JSON and HTML encodings.
     """
 
     def __init__(self, secrets: Iterable[str] = ()) -> None:
@@ -94,7 +105,7 @@ class Masker:
                 self._known = _SecretSet(self._known.secrets.union(secrets))
 
     def request(self, values: Sequence[str]) -> None:
-        """Register the values of a tool's `add-mask` commands."""
+        """Register the values that a tool asks to mask by printing GitHub's `::add-mask::VALUE` command."""
         self.add(*values)
 
     def add_value(self, value: Any) -> None:
@@ -113,7 +124,7 @@ class Masker:
         return known.pattern.sub(MASK, text) if known.occur_in(text) else text
 
     def ranges(self, text: str) -> list[tuple[int, int]]:
-        """Return the start and end of each secret in a text. A short one counts only as a whole word."""
+        """Return the start and end of each secret in a text. A short secret counts only as a whole word."""
         known = self._known
         matches = known.pattern.finditer(text) if known.occur_in(text) else ()
         return [
@@ -128,6 +139,7 @@ class Masker:
         The remainder is shorter than the longest encoded secret.
         """
         known = self._secrets_to_mask()
+        # A secret that starts at or after this position may continue in the next chunk.
         remainder_start = max(len(text) - known.longest + 1, 0) if known.longest else len(text)
         shown: list[str] = []
         done = 0
@@ -140,9 +152,10 @@ class Masker:
         return "".join((*shown, text[done:end])), text[end:]
 
     def reveals(self, value: Any, public: str = "") -> bool:
-        """Check whether a JSON value equals a secret or contains an encoding of at least 8 characters.
+        """Check whether a key, string or number in a JSON value equals a secret, or contains a distinctive form of it.
 
-        A secret does not count if the `public` text contains all of it.
+        `public` is text that is already in Git, such as an image's repository. A secret that is part of it, such as the
+        registry's username, does not count.
         """
         known = self._known
         if public:
@@ -155,7 +168,10 @@ class Masker:
         return False
 
     def without_requests(self) -> "Masker":
-        """Return a masker that does not depend on which units have run, for data that two jobs compare."""
+        """Return a plain `Masker`, for data that two jobs compare.
+
+        It omits the `add-mask` values that a `DisplayMasker` shares, because they depend on which units have run.
+        """
         return Masker(self._known.secrets)
 
     def _secrets_to_mask(self) -> "_SecretSet":
@@ -170,21 +186,31 @@ class _DisplayOnlyMasker(Masker):
 
 
 class DisplayMasker(Masker):
-    """Masks additional values in text, but does not prevent an output that contains one from being stored.
+    """A unit's masker. In addition to secrets, it masks *hidden values*, which the unit's outputs may contain.
 
     Many sensitive values are part of public ones: an Azure resource ID contains the subscription ID, and an SSM
-    parameter may contain a VPC's ID. The tool already rejects an unmarked output that derives from a secret.
+    parameter may contain a VPC's ID. Rejecting such outputs would fail the unit, and Terraform already rejects an
+    output that derives from a secret and is not marked as sensitive.
 
-    It also masks the values that any unit requests, unless they are part of the unit's or its environment's `names`.
+    The method that registers a value determines where this masker masks or detects it:
+
+        Method            Used for                          In text    In resource addresses    By `reveals`
+        add               the unit's secrets                yes        yes                      yes
+        hide              Terraform's sensitive values      yes        yes                      no
+        hide_variables    secret variables                  yes        no                       no
+        request           `add-mask` commands of any unit   yes        no                       no
+
+    `names` are the unit's and its environment's names. An `add-mask` value that is part of a name is not masked.
     """
 
     def __init__(self, secrets: Masker, names: Collection[str] = ()) -> None:
         super().__init__(secrets._known.secrets)
         self.secrets = secrets
+        """Masks only the secrets, for `reveals`."""
         self.portable = Masker(secrets._known.secrets)
-        """Omits the values of `hide_variables`, which differ between the job that plans and the job that applies."""
+        """Masks addresses. It omits secret variables, which differ between the jobs that plan and apply."""
         self.unhashable = Masker(secrets._known.secrets)
-        """The secrets and their hidden members, which a published hash would allow someone to guess."""
+        """Masks an address before it is hashed, because a published hash would allow someone to guess a secret."""
         self._names = names
         self._cached = _CombinedSecrets(own=self._known, requested=(), combined=self._known)
 
@@ -194,14 +220,15 @@ class DisplayMasker(Masker):
         self.hide(*secrets)
 
     def hide(self, *values: str) -> None:
-        """Mask values in text only."""
+        """Mask values in text and in resource addresses, but allow them in outputs."""
         super().add(*values)
         self.portable.add(*values)
+        # A hidden value that is also a secret, or a member of one, must not be hashed either.
         secrets_and_members = {text for secret in self.secrets._known.secrets for text in _with_members(secret)}
         self.unhashable.add(*secrets_and_members.intersection(values))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
-        """Mask the values of secret variables in text only. See `secret_texts`."""
+        """Mask the values of secret variables in text only, unless they are part of one of the `names`."""
         super().add(*secret_texts(values, names))
 
     def request(self, values: Sequence[str]) -> None:
@@ -236,9 +263,10 @@ class _CombinedSecrets(Struct, frozen=True):
 def tool_masker(
     secrets: Iterable[str], passed: Mapping[str, str], declared: Iterable[str], names: Collection[str]
 ) -> DisplayMasker:
-    """Return the masker for a tool that receives `secrets` and the `passed` runner variables.
+    """Return the masker for a tool that receives `secrets`, and the environment variables `passed` from nyl's process.
 
-    It hides all `declared` secret values, because a tool can also read one from a file that an earlier step wrote.
+    `declared` are the values of all known GitHub secrets. They are hidden even if the tool does not receive them,
+    because it could read one from a file that an earlier step wrote. `names` are the unit's and environment's names.
     """
     passwords = (password for value in passed.values() for password in url_passwords(value))
     masker = DisplayMasker(Masker((*secrets, *passwords)), names)
@@ -254,10 +282,10 @@ def likely_secrets(variables: Mapping[str, str]) -> Iterator[str]:
 
 
 def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]:
-    """Return the texts that reveal secret variables: their lines and members, also after decoding base64.
+    """Return the strings to mask for secret variables: their lines and members, also after decoding base64.
 
-    Short lines and members, and parts of `names`, such as a unit's, are omitted, because masking them would corrupt
-    reports.
+    For `{"key": "s3cret-42"}`, these are the whole line and `s3cret-42`. Short lines and members are omitted, because
+    masking them would corrupt reports. So is any part of the `names`, such as `production` in `production-db`.
     """
     values = tuple(values)
     lines: set[str] = set()
@@ -266,14 +294,18 @@ def secret_texts(values: Iterable[str], names: Collection[str] = ()) -> set[str]
             for text in _with_members(_PUBLIC_MEMBERS.sub("", document)):
                 lines.update(line.strip() for line in _LINE_ENDS.split(text))
     long_lines = (line for line in lines if len(line) >= SHORTEST_RUNNER_VALUE and not _PUBLIC_LINE.fullmatch(line))
+    # Unlike a line or member, a whole value is masked even if it has only 4 or 5 characters.
     short_values = (text for text in map(str.strip, values) if SHORTEST_MASKED <= len(text) < SHORTEST_RUNNER_VALUE)
     return {text for text in (*long_lines, *short_values) if not any(text in name for name in names)}
 
 
 def hidden_in_display(texts: Iterable[str], secrets: Iterable[str]) -> set[str]:
-    """Adapt the `texts` that reveal `secrets` for display: omit settings such as `replicas: 1`, and add token ends.
+    """Return the strings to mask in text that people read. `texts` are the strings that were derived from `secrets`.
 
-    pytest prints a long token without its middle. Only its end is hidden, because one issuer's JWTs all start alike.
+    Settings such as `replicas: 1` are omitted, because masking them would hide the same line of public files.
+
+    The end of each long token is added, because pytest shortens a JWT to `eyJhbG...signature`. The start is not added,
+    because all JWTs of one issuer start alike.
     """
     hidden = {text for text in texts if not _SETTING.fullmatch(text)}
     for secret in secrets:
@@ -283,14 +315,17 @@ def hidden_in_display(texts: Iterable[str], secrets: Iterable[str]) -> set[str]:
 
 
 def secret_ranges(values: Mapping[str, Any], secrets: Iterable[str]) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Locate the secrets in each value's canonical JSON. Values without one are omitted."""
+    """Return the start and end of each secret in each value's canonical JSON. Values without a secret are omitted.
+
+    The ranges are stored with the values, so that a job that has not been given a secret can still mask it.
+    """
     masker = Masker(secret_texts(secrets))
     ranges = {name: tuple(masker.ranges(canonical_json(value).decode())) for name, value in values.items()}
     return {name: found for name, found in ranges.items() if found}
 
 
 def located_secrets(values: Mapping[str, Any], ranges: Mapping[str, Iterable[tuple[int, int]]]) -> Iterator[str]:
-    """Yield the texts that `secret_ranges` located."""
+    """Yield the secrets at the `ranges` that `secret_ranges` returned for the same values."""
     for name in values.keys() & ranges.keys():
         document = canonical_json(values[name]).decode()
         for start, end in ranges[name]:
@@ -317,7 +352,10 @@ def mask_urls(text: str) -> str:
 
 
 def url_passwords(text: str) -> Iterator[str]:
-    """Yield the passwords of the URLs in a text, unless masking them outside a URL would hide ordinary words."""
+    """Yield the passwords of the URLs in a text, so that they can also be masked outside a URL.
+
+    Skip those that would hide ordinary words: short ones, `password`, and repeated ones as in `postgres:postgres@db`.
+    """
     for _, password in (*_URL_PASSWORD.findall(text), *_PASSWORD_PARAMETER.findall(text)):
         if len(password) >= _SHORTEST_DISTINCTIVE and text.count(password) == 1 and password.lower() != "password":
             yield from {password, unquote(password)}
@@ -329,10 +367,14 @@ def has_url_password(value: Any) -> bool:
 
 
 class RunnerValues:
-    """Masks the runner's `TF_VAR_*` values, and the `secrets` even if they are `public`, in published reports.
+    """Masks `TF_VAR_*` values and secret variables in published reports. The *runner* is the machine that runs nyl.
 
-    CI systems mask their secrets in logs only, and any `TF_VAR_*` value may be one. Short values and `names`, such as
-    an environment's, are left as they are.
+    CI systems mask their secrets in logs only, and any `TF_VAR_*` value in `environ` may be a secret. Short values are
+    not masked. The other arguments are:
+
+    * `public`: the `TF_VAR_*` names or patterns from `reports.public_variables` in nyl.toml, which are not masked.
+    * `names`: names that must stay readable, such as an environment's.
+    * `secrets`: the values of secret variables. They are masked even if `public` lists their variable.
     """
 
     def __init__(
@@ -357,11 +399,11 @@ class RunnerValues:
         self.is_empty = not values
 
     def mask(self, text: str) -> str:
-        """Replace the values with `***`. One that is short or consists of letters is replaced only as a whole word."""
+        """Replace the values with `***`. A value that is short or has only letters is replaced only as a whole word."""
         return self._mask_words(self._in_text.mask_registered(text))
 
     def mask_data(self, text: str) -> str:
-        """Like `mask`, but without `hidden_in_display`, for data that a later run compares."""
+        """Like `mask`, but without the rules of `hidden_in_display`, for data that a later run compares."""
         return self._mask_words(self._in_data.mask_registered(text))
 
     def _mask_words(self, text: str) -> str:
@@ -371,7 +413,8 @@ class RunnerValues:
 def mask_address(address: str, masker: Masker, runner_values: RunnerValues | None) -> str:
     """Mask a resource address in the same way in every job, because published plans are compared with fresh ones.
 
-    A key from a sensitive output or a runner value gets a suffix that identifies it, as in `disk["***"] (3285d39e)`.
+    `disk["alice"]` and `disk["bob"]` could both become `disk["***"]`. If the key is a hidden value or one of the
+    `runner_values`, a hash of the address keeps them apart, as in `disk["***"] (3285d39e)`.
     """
     without_secrets = _unhashable(masker).mask(address)
     masked = _portable(masker).mask(address)
@@ -385,7 +428,8 @@ def mask_address(address: str, masker: Masker, runner_values: RunnerValues | Non
 def is_ambiguous(address: str, masker: Masker) -> bool:
     """Return whether `mask_address` can return the same text for another address.
 
-    A key from `env.secrets` gets no suffix, because a short one could be guessed from it.
+    This happens if the address contains a secret, such as one from the unit's `env.secrets`. Secrets are masked before
+    the address is hashed, because a short secret could be guessed from its hash.
     """
     return MASK in _unhashable(masker).mask(address)
 
@@ -406,7 +450,7 @@ def combined_masker() -> Masker:
 
 
 class _SecretSet:
-    """A set of secrets and their search patterns."""
+    """An immutable set of secrets, with their `forms` from longest to shortest and the patterns that find them."""
 
     def __init__(self, secrets: frozenset[str], *, is_displayed: bool = False) -> None:
         self.secrets = secrets
@@ -414,7 +458,7 @@ class _SecretSet:
         forms: Collection[str] = self._forms_without_members.union(*map(_member_forms, secrets))
         if is_displayed:
             forms = hidden_in_display(forms, secrets)
-        # The last line of a wrapped encoding can be a single letter.
+        # Check the length of every form, because the last line of wrapped base64 can be a single letter.
         self.forms = sorted((form for form in forms if len(form) >= SHORTEST_MASKED), key=len, reverse=True)
         self.longest = len(self.forms[0]) if self.forms else 0
 
@@ -425,12 +469,12 @@ class _SecretSet:
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:
-        """Matches the longest encoding first. Compilation is slow, so it is deferred until a secret occurs."""
+        """Matches the longest form first. Compilation is slow, so it is deferred until a secret occurs."""
         return re.compile("|".join(map(re.escape, self.forms)))
 
     @cached_property
     def distinctive(self) -> tuple[str, ...]:
-        """The encodings that are too long to occur by chance."""
+        """The forms that are too long to occur by chance. Those of members are excluded."""
         return tuple(form for form in self._forms_without_members if len(form) >= _SHORTEST_DISTINCTIVE)
 
     @cached_property
@@ -448,6 +492,7 @@ class _SecretSet:
         compact = _without_whitespace(text)
         if not any(form in compact for form in self._compact_forms):
             return text
+        # Lines and line breaks alternate. Search the joined lines, and then mask each line's share of the matches.
         parts = _LINE_BREAK_WITH_INDENT.split(text)
         joined = "".join(parts[::2])
         spans = deque(match.span() for match in self._wrappable_pattern.finditer(joined))
@@ -542,9 +587,9 @@ def _secret_forms(secret: str) -> frozenset[str]:
 
 @lru_cache(maxsize=4096)
 def _member_forms(secret: str) -> frozenset[str]:
-    """Return the encodings of a structured secret's strings, which tools print one by one.
+    """Return the encodings of a secret's members, which tools print one by one.
 
-    They are only masked. An output may contain one, because many members, such as account IDs, are not secret.
+    They are masked, but `reveals` ignores them, because many members, such as account IDs, are not secret.
     """
     _, *members = _with_members(_PUBLIC_MEMBERS.sub("", secret))
     lines = (line.strip() for member in members for line in (member, *_LINE_ENDS.split(member)))
@@ -557,6 +602,7 @@ def _encodings(text: str) -> Iterator[str]:
 
     raw = text.encode("utf-8", "surrogatepass")
     yield text
+    # Escaped as a JSON string, once or twice. Go's encoder also escapes `<`, `>` and `&`, and some encoders escape `/`.
     for ascii_only in (True, False):
         once = json.dumps(text, ensure_ascii=ascii_only)[1:-1]
         yield once.replace("/", "\\/")
@@ -578,8 +624,11 @@ def _encodings(text: str) -> Iterator[str]:
 
 
 def _base64_forms(raw: bytes) -> Iterator[str]:
+    """Yield a secret's base64 as it appears inside longer encoded data, and the lines of its wrapped base64."""
+    # base64 encodes groups of 3 bytes, so the result depends on whether 0, 1 or 2 bytes precede the secret in a group.
     for before in range(3):
         encoded = base64.b64encode(bytes(before) + raw).decode("ascii")
+        # A character encodes 6 bits. Keep only the characters that do not depend on the surrounding bytes.
         start = (before * 8 + 5) // 6
         end = (before + len(raw)) * 8 // 6
         yield encoded[start:end]

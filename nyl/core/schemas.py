@@ -1,4 +1,14 @@
-"""JSON Schema validation with readable messages."""
+"""JSON Schema validation with readable messages.
+
+    [problem] = Validator(schema).problems({"dependsOn": "db"})
+    problem.message("spec")  # `spec.dependsOn` must be a list, not 'db'.
+    problem.fix              # write `dependsOn: [db]`
+
+The `jsonschema` library finds the violations, and `_problems_from` translates each of its errors. In this module,
+`error` is a `jsonschema.ValidationError`: `validator` is the violated keyword, such as `minimum`, `validator_value` is
+that keyword's setting, and `instance` is the user's value. For `oneOf` and `anyOf`, `context` has the errors of the
+alternatives. `_reason` describes the problem, and `_fix` or a `Corrector` suggests an edit.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -13,7 +23,7 @@ if TYPE_CHECKING:
     from nyl.core.corrections import Corrector
 
 _CUSTOM_REASON = "x-reason"
-"""The schema keyword for a custom message."""
+"""A schema keyword that replaces the generated reason, as in `"x-reason": "must be a duration such as 90s"`."""
 
 
 @dataclass(frozen=True)
@@ -23,15 +33,20 @@ class SchemaProblem:
     pointer: str
     reason: str
     correction: Callable[[], str] = field(default=str, compare=False, repr=False)
-    """Computes `fix` on demand, because callers discard the problems of valid references."""
+    """Computes `fix` on demand, because callers discard some problems without showing them. The default returns "".
+
+    For example, a valid reference to another unit's output can have the wrong type until it is resolved.
+    """
     is_unknown_field: bool = field(default=False, compare=False)
-    """Whether the schema does not allow the field at `pointer`. `hint` may then name the valid ones."""
+    """Whether the schema does not allow the field at `pointer`."""
     hint: str = field(default="", compare=False)
+    """For an unknown field, a phrase such as "did you mean `count`?", or a list of the valid fields."""
     is_missing_field: bool = field(default=False, compare=False)
-    """Whether the mapping at `pointer` lacks a field. `required_field` names it, unless only another field needs it."""
+    """Whether the mapping at `pointer` lacks a field that `required` or `dependentRequired` lists."""
     required_field: str | None = field(default=None, compare=False)
+    """The missing field's name. It is set only for `required`."""
     has_intended_field: Callable[[], bool] = field(default=bool, compare=False, repr=False)
-    """Computes whether an unknown field stands for a valid one, or belongs in one."""
+    """Computes whether an unknown field can be renamed to a valid one, or moved under one. The default is False."""
 
     @property
     def suggests_removal(self) -> bool:
@@ -87,7 +102,7 @@ class Validator:
 
 
 def flaws(schema: Mapping[str, Any]) -> list[SchemaProblem]:
-    """Validate a schema against the draft 2020-12 metaschema."""
+    """Return the mistakes in a schema itself, according to the draft 2020-12 metaschema."""
     from jsonschema import Draft202012Validator
 
     return Validator(Draft202012Validator.META_SCHEMA).problems(schema)
@@ -101,7 +116,6 @@ def _compile(schema: Mapping[str, Any]) -> Any:
 
 def _only_type_errors_where_mistyped(errors: list[Any]) -> list[Any]:
     """Drop the other errors of a value with the wrong type, for which keywords such as `not` are misleading."""
-    # Other keywords, such as `not`, give misleading results for a value of the wrong type.
     mistyped = {tuple(error.absolute_path) for error in errors if error.validator == "type"}
     return [error for error in errors if error.validator == "type" or tuple(error.absolute_path) not in mistyped]
 
@@ -143,6 +157,7 @@ def _problems_from(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator
             required_field=name if error.validator == "required" else None,
         )
 
+    # For an invalid key, the schema path ends like `propertyNames/pattern`, or has one more keyword in between.
     enclosing_keywords = list(error.absolute_schema_path)[-3:-1]
     if "propertyNames" in enclosing_keywords and isinstance(value, str):
         yield SchemaProblem(join(pointer, value), _reason(error), lambda: corrector().wrong_key(value, schema))
@@ -154,7 +169,7 @@ def _problems_from(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator
     elif error.validator in ("required", "dependentRequired"):
         yield from starmap(missing, _missing_fields(error))
     elif error.validator == "type" and isinstance(value, str) and has_no_break_space(value):
-        # YAML has read `key: value` as one string.
+        # With a no-break space after the colon, YAML reads `key: value` as one string instead of a mapping.
         yield SchemaProblem(pointer, _reason(error), lambda: NO_BREAK_SPACE.fix)
     else:
         yield SchemaProblem(pointer, _reason(error), lambda: _fix(error, corrector()))
@@ -189,6 +204,7 @@ def _fix(error: Any, corrector: "Corrector") -> str:
         case "not" if "required" in wanted:
             return f"remove `{wanted['required'][0]}`"
         case "oneOf" if not error.context and isinstance(value, dict):
+            # There are no inner errors if the value matches several alternatives.
             required = (name for alternative in wanted for name in alternative.get("required", ()))
             exclusive = [name for name in required if name in value]
             return f"keep only one of {_listed(dict.fromkeys(exclusive) or value)}"
@@ -203,7 +219,7 @@ def _fix(error: Any, corrector: "Corrector") -> str:
         case "not" | None:  # None: the schema is `false`, which rejects every value
             return "remove it"
         case "type" if isinstance(value, int | float) and error.schema.get("type") == "string":
-            # The original spelling is lost: YAML reads `1.10` as 1.1.
+            # The fix cannot show the quoted value, because its spelling is lost: YAML reads `1.10` as 1.1.
             return "write the value in quotes"
     return corrector.wrong_value(error.absolute_path[-1] if error.absolute_path else None, value, error.schema)
 
@@ -326,3 +342,4 @@ _REASONS: dict[str, Any] = {
         f"must have only one of {_listed(wanted['required'])}" if "required" in wanted else "is not allowed here"
     ),
 }
+"""For each keyword, a function that builds the reason from the keyword's setting and the error."""
