@@ -22,13 +22,15 @@ _SIMPLE_LINES = re.compile(r"[\n\x20-\x5f\x61-\x7d]*")
 _SIMPLE_NAME = re.compile(r"[\w./=:-]+", re.ASCII)
 _BACKTICKS = re.compile(r"`+")
 _TILDES = re.compile(r"~+")
-_LETTERS = r"\(?[A-Za-z]+(?:'[a-z]+|(?<=s)')?\)?|\(?[a-z]+(?:-[a-z]+)+\)?"
-_WORD = re.compile(rf"{_LETTERS}|\d{{1,6}}")
-_WORDS = re.compile(rf"(?:(?:(?:{_LETTERS})[,;:.!?]?|\d{{1,6}}[,;:!?]?)(?: |$))*")
+_ENGLISH = r"\(?[A-Za-z]+(?:'[a-z]+|(?<=s)')?\)?|\(?[a-z]+(?:-[a-z]+)+\)?"
+"""An English word, such as `plan`, `(see`, `unit's` or `read-only`."""
+_PLAIN_WORD = re.compile(rf"{_ENGLISH}|\d{{1,6}}")
+_PLAIN_SENTENCE = re.compile(rf"(?:(?:(?:{_ENGLISH})[,;:.!?]?|\d{{1,6}}[,;:!?]?)(?: |$))*")
+"""A whole sentence of English words and short numbers, such as `2 files changed, so it runs.`"""
 _COMMIT = re.compile(r"(?<![A-Za-z])[A-Fa-f]{7,}(?![A-Za-z])")
-_ENDING = re.compile(r"[,;:.!?]$")
-_OPENS = re.compile(r"\([^()]+")
-_CLOSES = re.compile(r"[^()]+\)")
+_FINAL_PUNCTUATION = re.compile(r"[,;:.!?]$")
+_OPENS_PARENTHESIS = re.compile(r"\([^()]+")
+_CLOSES_PARENTHESIS = re.compile(r"[^()]+\)")
 _QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
 _TAB = 4
 _TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
@@ -61,7 +63,7 @@ def code(text: str) -> str:
     if not shown:
         return ""
     # Backslashes do not escape inside a code span, so the delimiter must be longer than any backticks in the text.
-    fence = "`" * (_longest(_BACKTICKS, shown) + 1)
+    fence = "`" * (_longest_match(_BACKTICKS, shown) + 1)
     pad = " " if _needs_padding(shown) else ""
     return f"{fence}{pad}{shown}{pad}{fence}"
 
@@ -69,7 +71,7 @@ def code(text: str) -> str:
 @lru_cache(maxsize=1024)  # many units share a reason or kind
 def prose(text: str) -> str:
     """Format text as one line, with code spans for backticked text and anything other than plain words."""
-    if _WORDS.fullmatch(text) and not _COMMIT.search(text):
+    if _PLAIN_SENTENCE.fullmatch(text) and not _COMMIT.search(text):
         return text
     tokens = _tokens(" ".join(without_colours(without_moves(text)).split()))
     return " ".join(token.markdown for token in tokens)
@@ -93,8 +95,8 @@ def fence(text: str, language: str = "text") -> str:
     if _SIMPLE_LINES.fullmatch(text):
         return "\n".join([f"```{language}", text.strip("\n"), "```"])
     body = "\n".join(_visible(line) for line in plain_lines(text)).strip("\n")
-    backticks = _longest(_BACKTICKS, body)
-    tildes = _longest(_TILDES, body)
+    backticks = _longest_match(_BACKTICKS, body)
+    tildes = _longest_match(_TILDES, body)
     # A line of the body could close a fence that is not longer than it. Use the character that needs the shorter fence.
     character = "`" if backticks <= tildes else "~"
     mark = character * max(min(backticks, tildes) + 1, 3)
@@ -104,7 +106,7 @@ def fence(text: str, language: str = "text") -> str:
 def plain_lines(text: str) -> list[str]:
     """Split text into lines, removing colors and text overwritten by carriage returns."""
     bare = without_colours(without_moves(text)).replace("\r\n", "\n")
-    return [_overwritten(line).expandtabs(_TAB) for line in bare.split("\n")]
+    return [_after_last_carriage_return(line).expandtabs(_TAB) for line in bare.split("\n")]
 
 
 def clipped(text: str, most: int) -> str:
@@ -147,16 +149,16 @@ def _visible(line: str) -> str:
     shown = one_line(line)
     if shown.isascii():
         return shown
-    return _INVISIBLE.sub(lambda match: _escape(match.group()), shown)
+    return _INVISIBLE.sub(lambda match: _unicode_escape(match.group()), shown)
 
 
-def _escape(char: str) -> str:
+def _unicode_escape(char: str) -> str:
     if ord(char) < 0x10000:
         return f"\\u{ord(char):04x}"
     return f"\\U{ord(char):08x}"
 
 
-def _longest(pattern: re.Pattern[str], text: str) -> int:
+def _longest_match(pattern: re.Pattern[str], text: str) -> int:
     return max(map(len, pattern.findall(text)), default=0)
 
 
@@ -169,22 +171,22 @@ def _needs_padding(text: str) -> bool:
 
 def _tokens(text: str) -> list[_Token]:
     if "`" not in text:
-        return _words(text)
+        return _word_tokens(text)
     tokens: list[_Token] = []
     end = 0
     for quoted in _QUOTED.finditer(text):
-        tokens += _words(text[end : quoted.start()])
+        tokens += _word_tokens(text[end : quoted.start()])
         opening, content, ending = quoted.groups()
         tokens.append(_Token(content, ending, is_plain=False, opening=opening))
         end = quoted.end()
-    return tokens + _words(text[end:])
+    return tokens + _word_tokens(text[end:])
 
 
-def _words(text: str) -> list[_Token]:
-    """Split text into words, merging adjacent code words up to the next punctuation."""
+def _word_tokens(text: str) -> list[_Token]:
+    """Return a token per word. Adjacent words that need a code span, as in `--unit=db -e`, share a token."""
     tokens: list[_Token] = []
     for word in text.split():
-        token = _token(word)
+        token = _word_token(word)
         if tokens and _share_code_span(tokens[-1], token):
             tokens[-1] = tokens[-1]._replace(text=f"{tokens[-1].text} {token.text}", ending=token.ending)
         else:
@@ -199,23 +201,23 @@ def _share_code_span(first: _Token, second: _Token) -> bool:
 
 
 @lru_cache(maxsize=4096)
-def _token(word: str) -> _Token:
-    text = _ENDING.sub("", word) or word
+def _word_token(word: str) -> _Token:
+    text = _FINAL_PUNCTUATION.sub("", word) or word
     ending = word[len(text) :]
     # At the start of a line, `1.` would begin a numbered list.
     begins_list = text.isdigit() and ending == "."
-    is_word = bool(_WORD.fullmatch(text)) and not _COMMIT.fullmatch(text)
+    is_word = bool(_PLAIN_WORD.fullmatch(text)) and not _COMMIT.fullmatch(text)
     if is_word and not begins_list:
         return _Token(text, ending, is_plain=True)
     # The parentheses of `(main.tf line 13)` belong to the sentence.
-    if _OPENS.fullmatch(text):
+    if _OPENS_PARENTHESIS.fullmatch(text):
         return _Token(text[1:], ending, is_plain=False, opening="(")
-    if _CLOSES.fullmatch(text):
+    if _CLOSES_PARENTHESIS.fullmatch(text):
         return _Token(text[:-1], f"){ending}", is_plain=False)
     return _Token(text, ending, is_plain=False)
 
 
-def _overwritten(line: str) -> str:
+def _after_last_carriage_return(line: str) -> str:
     if "\r" not in line:
         return line
     return next((segment for segment in reversed(line.split("\r")) if segment), "")
@@ -223,17 +225,17 @@ def _overwritten(line: str) -> str:
 
 def _markers_first(plan: str) -> Iterator[str]:
     """Move Terraform's markers to the first column. A heredoc's text, such as a YAML list, is indented past them."""
-    heredoc: int | None = None  # the column in which the current heredoc's `EOT` will start
+    eot_column: int | None = None  # None outside a heredoc
     for line in plain_lines(plan):
         marked = _MARKER.fullmatch(line)
-        if marked and (heredoc is None or len(marked[1]) <= heredoc + 2):
+        if marked and (eot_column is None or len(marked[1]) <= eot_column + 2):
             # GitHub's diff highlighting reads only the first column, and marks a changed line with `!`.
             indent, marker, rest = marked.groups()
             yield marker.replace("~", "!") + indent + rest
         else:
             yield line
-        if heredoc is None:
+        if eot_column is None:
             if opening := HEREDOC.fullmatch(line):
-                heredoc = len(opening[1])
-        elif line.startswith(f"{' ' * heredoc}EOT"):
-            heredoc = None
+                eot_column = len(opening[1])
+        elif line.startswith(f"{' ' * eot_column}EOT"):
+            eot_column = None

@@ -68,14 +68,13 @@ def in_stage_order(report: Report) -> Report:
 def split_by_origin(section: EnvironmentReport) -> tuple[Outcome, Outcome]:
     """Return the pull request's own work, and the work that is already pending on its base branch."""
     pending = {unit.unit for unit in section.units if unit.on_base}
-    only_pending_leave = all(entry.unit in pending for entry in section.leaving)
+    all_leaving_are_pending = all(entry.unit in pending for entry in section.leaving)
 
     def is_pending(diagnostic: Diagnostic) -> bool:
         if not pending or diagnostic.severity is Severity.ERROR:
             return False
         if diagnostic.code is Code.PLAN_UNITS_LEAVING:
-            # One warning covers all leaving units.
-            return only_pending_leave
+            return all_leaving_are_pending
         return diagnostic.unit in pending
 
     def part(*, on_base: bool) -> Outcome:
@@ -137,13 +136,13 @@ def shared_diagnostics(outcomes: Sequence[Outcome]) -> Sequence[Diagnostic]:
     """List each diagnostic once. In a section of several environments, its subject names those that have it."""
     if len(outcomes) == 1:
         return outcomes[0].section.diagnostics
-    found: dict[Diagnostic, list[str]] = {}
+    subjects_by_diagnostic: dict[Diagnostic, list[str]] = {}
     for outcome in outcomes:
         for diagnostic in outcome.section.diagnostics:
             subject = outcome.section.environment
             if diagnostic.unit:
                 subject += f"/{diagnostic.unit}"
-            subjects = found.setdefault(replace(diagnostic, environment=None), [])
+            subjects = subjects_by_diagnostic.setdefault(replace(diagnostic, environment=None), [])
             if subject not in subjects:
                 subjects.append(subject)
-    return [replace(diagnostic, unit=", ".join(subjects)) for diagnostic, subjects in found.items()]
+    return [replace(diagnostic, unit=", ".join(subjects)) for diagnostic, subjects in subjects_by_diagnostic.items()]

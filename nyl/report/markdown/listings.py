@@ -29,13 +29,14 @@ from nyl.report.notes import Medium, row_notes
 LONGEST_REASON = 300
 """The character limit in a table. The unit's details contain the full reason."""
 
-_MAX_UNCHANGED = 100
+_MAX_UNCHANGED_NAMES = 100
 _MAX_REASONS = 8
-_MAX_LINES = 20
+_MAX_ALERT_LINES = 20
+"""With more leaving units, even the full alert groups them by reason, if they have few reasons."""
 _MAX_ROWS = 40
-_DONE = (ReportKind.RECONCILE, ReportKind.TEARDOWN)
-_FINISHED = (Result.REMOVED, Result.RELEASED, Result.RETAINED)
-_VERDICT = {
+_PAST_TENSE_REPORTS = (ReportKind.RECONCILE, ReportKind.TEARDOWN)
+_FINISHED_REMOVALS = (Result.REMOVED, Result.RELEASED, Result.RETAINED)
+_VERDICT_HEADINGS = {
     ReportKind.PLAN: "Action",
     ReportKind.STATUS: "State",
     ReportKind.VERIFY: "Finding",
@@ -57,18 +58,18 @@ def leaving_block(outcome: Outcome, kind: ReportKind, *others: Outcome) -> Block
         return None
     count = len({row.unit.unit for row in rows})
     opening = _leaving_opening(rows, count, kind, environments_of(outcomes))
-    shares_reasons = _share_reasons(rows)
-    items = _short_form(opening, rows, "\n> - ", with_reasons=shares_reasons)
-    if shares_reasons and len(rows) > _MAX_LINES:
+    has_few_reasons = _has_few_reasons(rows)
+    items = _short_form(opening, rows, "\n> - ", with_reasons=has_few_reasons)
+    if has_few_reasons and len(rows) > _MAX_ALERT_LINES:
         full = "".join(_texts(items))
     else:
-        bullets = [f"\n> - {row.label}: **{verdict_words(row.unit)}**{_because(row.unit)}" for row in rows]
+        bullets = [f"\n> - {row.label}: **{verdict_words(row.unit)}**{_explanation(row.unit)}" for row in rows]
         full = opening + "".join(bullets)
     return Block(
         Rank.LEAVING,
         render=lambda: full,
         tells=Part.LEAVING_REASONS,
-        times=0 if shares_reasons else count,  # the short form has shared reasons too
+        times=0 if has_few_reasons else count,  # the short form includes the reasons if there are few
         least=partial(_texts, items),
         names=Part.LEAVING,
         displays=partial(_displayed_teardowns, items),
@@ -93,9 +94,9 @@ def unchanged_block(outcome: Outcome, *others: Outcome) -> Block | None:
         return None
     groups = [(verdict, list(group)) for verdict, group in groupby(units, key=verdict_words)]
     if len(groups) == 1:
-        body = _some_names(units)
+        body = _first_names(units)
     else:
-        body = "\n\n".join(f"{verdict} ({len(group)}): {_some_names(group)}" for verdict, group in groups)
+        body = "\n\n".join(f"{verdict} ({len(group)}): {_first_names(group)}" for verdict, group in groups)
     title = ", ".join(counted(number, f"{word} unit") for word, number in unchanged_counts(units).items())
     text = folded(title, body)
     return Block(Rank.UNCHANGED, lambda: text, Part.UNCHANGED, len(units))
@@ -120,9 +121,9 @@ def existing(blocks: Iterable[Block | None]) -> list[Block]:
 def _leaving_opening(rows: Sequence[SharedUnit], count: int, kind: ReportKind, environments: Sequence[str]) -> str:
     level = "CAUTION"
     verb = "leaves" if count == 1 else "leave"
-    if kind in _DONE:
+    if kind in _PAST_TENSE_REPORTS:
         verb = "left"
-        if all(row.unit.verdict in _FINISHED for row in rows):
+        if all(row.unit.verdict in _FINISHED_REMOVALS for row in rows):
             level = "NOTE"
     return f"> [!{level}]\n> **{counted(count, 'unit')} {verb}** {code_list(environments)}\n>"
 
@@ -153,7 +154,7 @@ def _is_routine(unit: UnitReport) -> bool:
 
 
 def _changes_block(rows: Sequence[SharedUnit], kind: ReportKind) -> Block:
-    shares_reasons = _share_reasons(rows)
+    has_few_reasons = _has_few_reasons(rows)
     summary = counts(unit for row in rows for unit in row.reports.values())
     is_folded = len(rows) > _MAX_ROWS
     opening = ""
@@ -167,14 +168,15 @@ def _changes_block(rows: Sequence[SharedUnit], kind: ReportKind) -> Block:
             return folded(summary, _table(rows, kind))
         return _table(rows, kind)
 
+    minimum_size = sum(len(row.unit.unit) + len(_reason(row.unit)) for row in rows)
     return Block(
         Rank.CHANGES,
         render,
         tells=Part.REASONS,
-        times=0 if shares_reasons else len(rows),  # the short form has shared reasons too
-        least=lambda: _texts(_short_form(opening, rows, "\n- ", with_reasons=shares_reasons)),
+        times=0 if has_few_reasons else len(rows),  # the short form includes the reasons if there are few
+        least=lambda: _texts(_short_form(opening, rows, "\n- ", with_reasons=has_few_reasons)),
         ending=ending,
-        at_least=sum(len(row.unit.unit) + len(_reason(row.unit)) for row in rows),
+        at_least=minimum_size,
     )
 
 
@@ -192,7 +194,7 @@ def _table(rows: Sequence[SharedUnit], kind: ReportKind) -> str:
     if not all(row.is_everywhere for row in rows):
         columns["Environments"] = [_environments_cell(row) for row in rows]
     columns["Kind"] = [prose(row.unit.kind) for row in rows]
-    columns[_VERDICT.get(kind, "Result")] = [f"**{verdict_words(row.unit)}**" for row in rows]
+    columns[_VERDICT_HEADINGS.get(kind, "Result")] = [f"**{verdict_words(row.unit)}**" for row in rows]
     optional = {"Changes": change_summary, "Policies": policy_counts, "Time": _seconds}
     for heading, cell_of in optional.items():
         cells = [cell_of(row.unit) for row in rows]
@@ -208,17 +210,17 @@ def _environments_cell(row: SharedUnit) -> str:
     return code_list(row.reports)
 
 
-def _some_names(units: Sequence[UnitReport]) -> str:
-    names = code_list(unit.unit for unit in units[:_MAX_UNCHANGED])
-    if len(units) > _MAX_UNCHANGED:
-        return f"{names} and {len(units) - _MAX_UNCHANGED} more"
+def _first_names(units: Sequence[UnitReport]) -> str:
+    names = code_list(unit.unit for unit in units[:_MAX_UNCHANGED_NAMES])
+    if len(units) > _MAX_UNCHANGED_NAMES:
+        return f"{names} and {len(units) - _MAX_UNCHANGED_NAMES} more"
     return names
 
 
 def _short_form(opening: str, rows: Sequence[SharedUnit], bullet: str, *, with_reasons: bool) -> list[_Item]:
     """List the units' names, with one bullet for each verdict and reason. The list can be cut after any item."""
     items: list[_Item] = []
-    for heading, members in _grouped(rows, with_reasons=with_reasons):
+    for heading, members in _bullet_groups(rows, with_reasons=with_reasons):
         before = f"{bullet}{heading}: "
         if not items:
             # The opening belongs to the first item, so that it never appears without a name.
@@ -239,28 +241,28 @@ def _short_name(row: SharedUnit) -> str:
     return f"{code(row.unit.unit)} (in {code_list(row.reports)})"
 
 
-def _grouped(rows: Sequence[SharedUnit], *, with_reasons: bool) -> Iterator[tuple[str, list[SharedUnit]]]:
+def _bullet_groups(rows: Sequence[SharedUnit], *, with_reasons: bool) -> Iterator[tuple[str, list[SharedUnit]]]:
     """Yield a heading for each verdict and reason, with its units."""
     for verdict, group in groupby(rows, key=lambda row: verdict_words(row.unit)):
         by_reason: dict[str, list[SharedUnit]] = {}
         for row in group:
-            reason = _because(row.unit) if with_reasons else ""
+            reason = _explanation(row.unit) if with_reasons else ""
             by_reason.setdefault(reason, []).append(row)
         for reason, members in by_reason.items():
             yield f"**{verdict}** ({len(members)}){reason}", members
 
 
-def _share_reasons(rows: Iterable[SharedUnit]) -> bool:
-    """Return whether there are few enough distinct reasons to group by."""
+def _has_few_reasons(rows: Iterable[SharedUnit]) -> bool:
     reasons: set[str] = set()
     for row in rows:
-        reasons.add(_because(row.unit))
+        reasons.add(_explanation(row.unit))
         if len(reasons) > _MAX_REASONS:
             return False
     return True
 
 
-def _because(unit: UnitReport) -> str:
+def _explanation(unit: UnitReport) -> str:
+    """Return the text that follows a verdict in a list, such as `, 2 to add, not deployed yet`."""
     return "".join(f", {part}" for part in (change_summary(unit), _reason(unit)) if part)
 
 

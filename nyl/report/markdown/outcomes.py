@@ -23,8 +23,8 @@ _MOVED = "moved"
 _SUPERSEDED = "left to a newer commit"
 _RUNS_LATER = "run later"
 _MAY_RUN = "may run"
-_STAYS = "not expected to run"
-_COUNTED = {
+_NOT_EXPECTED_TO_RUN = "not expected to run"
+_COUNT_LABELS = {
     Result.UNCERTAIN: "uncertain",
     Result.FAILED: "failed",
     _DENIED: "denied",
@@ -51,7 +51,7 @@ _COUNTED = {
     Result.DRIFTED: "drifted",
     _RUNS_LATER: "to run later",
     _MAY_RUN: "may run",
-    _STAYS: "not expected to run",
+    _NOT_EXPECTED_TO_RUN: "not expected to run",
     Result.BLOCKED: "blocked",
     Result.HELD: "held",
     Finding.UNVERIFIED: "unverified",
@@ -59,14 +59,18 @@ _COUNTED = {
     Action.NONE: "unchanged",
     Finding.CLEAN: "clean",
 }
-"""Verdict labels in headline order. Equal values of different enums share an entry."""
-_WORDS: dict[str, str] = {
+"""The words after each category's count, in headline order, which is the most severe first.
+
+The enums are strings, so the entry for `Result.BLOCKED` also serves `Action.BLOCKED` and `UnitState.BLOCKED`.
+"""
+_UNIT_WORDS: dict[str, str] = {
     Action.TEARDOWN: "tear down",
     Action.RELEASE: "drop from state (resources are kept)",
     Result.RELEASED: result_word(Result.RELEASED),
     Action.RETAIN: "retain (as a tombstone)",
 }
-_ORDER = {verdict: place for place, verdict in enumerate(_COUNTED)}
+"""The words for a single unit, where they differ from the verdict's value."""
+_ORDER = {verdict: place for place, verdict in enumerate(_COUNT_LABELS)}
 _UNCHANGED = frozenset({Action.NONE, Result.CURRENT, Result.RETAINED, Finding.CLEAN, Finding.UNVERIFIED})
 RUNNING = frozenset(
     {Action.EXECUTE, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, UnitState.READY, UnitState.RUNNING}
@@ -78,9 +82,9 @@ _EFFECTS = {
     LeavingEffect.RETAIN: Action.RETAIN,
     LeavingEffect.RELEASE: Action.RELEASE,
 }
-_MAX_INPUTS = 2
+_MAX_ASSUMED_INPUTS = 2
 _POLICY_LABELS = {"fail": "**{} failed**", "skipped": "**{} skipped**", "waived": "{} waived", "pass": "{} passed"}
-_LABELS = {
+_RESOURCE_LABELS = {
     ResourceAction.CREATE: "{} to add",
     ResourceAction.UPDATE: "{} to change",
     ResourceAction.REPLACE: "**{} to replace**",
@@ -142,10 +146,10 @@ class Outcome(Struct, frozen=True, dict=True):
     def leaving_words(self, unit: UnitReport) -> str:
         """Return a leaving unit's headline label. Plans use `leaving` regardless of the effect."""
         if is_denied(unit):
-            return _COUNTED[_DENIED]
+            return _COUNT_LABELS[_DENIED]
         if isinstance(unit.verdict, Action) and unit.unit in self._leaving_names:
-            return _COUNTED[_LEAVING]
-        return _COUNTED[unit.verdict]
+            return _COUNT_LABELS[_LEAVING]
+        return _COUNT_LABELS[unit.verdict]
 
     @property
     def _staying(self) -> list[UnitReport]:
@@ -169,8 +173,8 @@ def headline(outcomes: Sequence[Outcome], errors: int) -> str:
     labels: list[str] = []
     for outcome in outcomes:
         labels += map(outcome.leaving_words, outcome.leaving)
-        labels += map(_label, outcome.changed)
-    parts = _counts(labels)
+        labels += map(_count_label, outcome.changed)
+    parts = _counted_labels(labels)
     if errors:
         parts.insert(0, counted(errors, "error"))
     text = ", ".join(parts) or _without_changes(outcomes)
@@ -182,7 +186,7 @@ def headline(outcomes: Sequence[Outcome], errors: int) -> str:
 
 def counts(units: Iterable[UnitReport]) -> str:
     """Count units by verdict, such as `3 to execute, 1 blocked`."""
-    return ", ".join(_counts(map(_label, units)))
+    return ", ".join(_counted_labels(map(_count_label, units)))
 
 
 def unchanged_counts(units: Iterable[UnitReport]) -> Counter[str]:
@@ -194,7 +198,7 @@ def verdict_words(unit: UnitReport) -> str:
     """Return a verdict's label, such as `await approval`."""
     if unit.verdict is Action.TEARDOWN and is_denied(unit):
         return "teardown denied"
-    return _WORDS.get(unit.verdict) or str.replace(_category(unit), "-", " ")
+    return _UNIT_WORDS.get(unit.verdict) or _category(unit).replace("-", " ")
 
 
 def change_summary(unit: UnitReport) -> str:
@@ -203,7 +207,8 @@ def change_summary(unit: UnitReport) -> str:
         return "**not planned**"
     if unit.resources:
         return _resource_counts(unit.resources) + provisional_label(unit)
-    stops_before_plan = stays_current(unit) and unit.forecast is not None and unit.forecast.stop is not None
+    is_expected_to_stop = unit.forecast is not None and unit.forecast.stop is not None
+    stops_before_plan = stays_current(unit) and is_expected_to_stop
     if unit.changes is None or stops_before_plan:
         return ""
     return _without_resource_actions(unit) + provisional_label(unit)
@@ -216,7 +221,7 @@ def _without_resource_actions(unit: UnitReport) -> str:
     assumed = list(map(reworded, unit.forecast.assumed)) if unit.forecast else []
     # "No changes" would mislead, because the plan used values that the producers may change.
     if assumed and (lists_resources or not has_text):
-        return f"may change with {enumerated(map(code, assumed), _MAX_INPUTS)}"
+        return f"may change with {enumerated(map(code, assumed), _MAX_ASSUMED_INPUTS)}"
     if not has_text:
         return "no changes"
     return "no resource changes" if lists_resources else "see plan"
@@ -250,26 +255,26 @@ def resource_totals(units: Sequence[UnitReport]) -> list[str]:
 
 def _category(unit: UnitReport) -> str:
     """Return the verdict, refined for denied units, blocked units that may run and units that are only renamed."""
-    if is_denied(unit):
+    if is_denied(unit):  # by a policy
         return _DENIED
-    if unit.cause is Cause.NEWER_COMMIT:
+    if unit.cause is Cause.NEWER_COMMIT:  # it would destroy something that a newer commit may still need
         return _SUPERSEDED
-    if unit.may_run:
+    if unit.may_run:  # it is blocked, but only by producers that the same reconcile runs
         if stays_current(unit):
-            return _STAYS
+            return _NOT_EXPECTED_TO_RUN
         return _RUNS_LATER if runs_after_producers(unit) else _MAY_RUN
     if unit.moved_from and unit.verdict in _UNCHANGED:
         return _MOVED
     return unit.verdict
 
 
-def _label(unit: UnitReport) -> str:
-    return _COUNTED[_category(unit)]
+def _count_label(unit: UnitReport) -> str:
+    return _COUNT_LABELS[_category(unit)]
 
 
-def _counts(labels: Iterable[str]) -> list[str]:
+def _counted_labels(labels: Iterable[str]) -> list[str]:
     totals = Counter(labels)
-    in_headline_order = dict.fromkeys(_COUNTED.values())
+    in_headline_order = dict.fromkeys(_COUNT_LABELS.values())
     return [f"{totals[label]} {label}" for label in in_headline_order if totals[label]]
 
 
@@ -286,7 +291,7 @@ def _without_changes(outcomes: Sequence[Outcome]) -> str:
 
 def _resource_counts(changes: Sequence[ResourceChange]) -> str:
     totals = Counter(change.action for change in changes if not change.is_kept)
-    counts = [label.format(totals[action]) for action, label in _LABELS.items() if totals[action]]
+    counts = [label.format(totals[action]) for action, label in _RESOURCE_LABELS.items() if totals[action]]
     if kept := sum(change.is_kept for change in changes):
         counts.append(f"{kept} to keep")
     return ", ".join(counts)

@@ -19,11 +19,11 @@ def compared_with_base(report: Report) -> Report:
     """Show a unit as unchanged if its plan is empty, or if it has none and the pull request does not affect it."""
     if not report.is_plan_only:
         return report
-    idle = _idle_units(report)
+    unchanged = _unchanged_units(report)
     sections = []
     for section in report.environments:
-        names = {str(address.seen_from(section.environment)) for address in idle}
-        units = tuple(_compared(unit, names, is_first=report.introduces_plans) for unit in section.units)
+        names = _names_in(section.environment, unchanged)
+        units = tuple(_compared(unit, names, adds_nyl=report.introduces_plans) for unit in section.units)
         sections.append(replace(section, units=units))
     return replace(report, environments=tuple(sections))
 
@@ -45,63 +45,71 @@ def next_step_block(report: Report) -> Block | None:
     return Block.title(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
 
 
-def _idle_units(report: Report) -> set[UnitAddress]:
-    """Return the unchanged units of all environments. The report lists producers before their consumers."""
-    idle: set[UnitAddress] = set()
+def _unchanged_units(report: Report) -> set[UnitAddress]:
+    """Return the units to show as unchanged. One pass is enough, because producers precede their consumers."""
+    unchanged: set[UnitAddress] = set()
     for section in report.environments:
-        names = {str(address.seen_from(section.environment)) for address in idle}
+        names = _names_in(section.environment, unchanged)
         for unit in section.units:
-            if _is_idle(unit, names, is_first=report.introduces_plans):
-                idle.add(UnitAddress(unit.unit, section.environment))
+            if _is_unchanged(unit, names, adds_nyl=report.introduces_plans):
+                unchanged.add(UnitAddress(unit.unit, section.environment))
                 names.add(unit.unit)
-    return idle
+    return unchanged
 
 
-def _is_idle(unit: UnitReport, idle: Collection[str], *, is_first: bool) -> bool:
+def _names_in(environment: str, addresses: Collection[UnitAddress]) -> set[str]:
+    """Name units as `wait.producers` does: `db` within `environment`, and `shared/db` in another one."""
+    return {str(address.seen_from(environment)) for address in addresses}
+
+
+def _is_unchanged(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -> bool:
     was_examined = unit.plan_error is None and (unit.verdict is not Action.BLOCKED or unit.may_run)
     passes_policies = all(each.result == "pass" for each in unit.policies)
     if _has_changes(unit) or not (was_examined and passes_policies):
         return False
     if unit.on_base:
         return True
-    # An unchanged unit has no details, and a later pull request may have caused the tool's warnings.
-    if unit.tool_warnings and not is_first:
+    if unit.tool_warnings and not adds_nyl:
         return False
-    return unit.resources is not None and (unit.forecast is None or _has_final_forecast(unit, idle))
+    if unit.resources is None:  # without a list of resource actions, the plan is not known to be empty
+        return False
+    return unit.forecast is None or _has_final_plan(unit, unchanged)
 
 
 def _has_changes(unit: UnitReport) -> bool:
     return bool(unit.resources or str(unit.changes or "").strip())
 
 
-def _has_final_forecast(unit: UnitReport, idle: Collection[str]) -> bool:
-    """Return whether a unit's forecast is its real plan, because no producer changes."""
-    if unit.wait is None or unit.forecast is None or unit.forecast.assumed or unit.forecast.unknown:
+def _has_final_plan(unit: UnitReport, unchanged: Collection[str]) -> bool:
+    """Return whether a unit's provisional plan is its real plan, because no producer changes."""
+    if unit.wait is None or unit.forecast is None:
         return False
-    return all(producer in idle for producer in unit.wait.producers)
+    has_uncertain_inputs = unit.forecast.assumed or unit.forecast.unknown
+    if has_uncertain_inputs:
+        return False
+    return all(producer in unchanged for producer in unit.wait.producers)
 
 
-def _compared(unit: UnitReport, idle: Collection[str], *, is_first: bool) -> UnitReport:
-    if unit.unit in idle:
+def _compared(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -> UnitReport:
+    if unit.unit in unchanged:
         return UnitReport(unit.unit, unit.kind, Action.NONE)
-    reason = _reason(unit, is_first=is_first)
+    reason = _reason(unit, adds_nyl=adds_nyl)
     if unit.verdict is Action.EXECUTE:
         return replace(unit, reason=reason)
     if unit.wait is None or unit.forecast is None:
         return unit
     # Another tool has deployed the unit, so it must not be described as new.
     unit = replace(unit, wait=replace(unit.wait, has_receipt=True), explanation=None)
-    if not _has_final_forecast(unit, idle):
+    if not _has_final_plan(unit, unchanged):
         return unit
     unblocked = replace(unit, may_run=False, wait=None, forecast=None, stop=None)
     return replace(unblocked, verdict=Action.EXECUTE, reason=reason)
 
 
-def _reason(unit: UnitReport, *, is_first: bool) -> str:
-    # The first pull request adds every unit, but usually changes none of their files.
-    is_unaffected = unit.on_base or is_first
+def _reason(unit: UnitReport, *, adds_nyl: bool) -> str:
+    is_unaffected = unit.on_base or adds_nyl
     if is_unaffected and unit.plan_error is not None:
         return "its changes are unknown"
-    if unit.on_base or (is_first and _has_changes(unit)):
+    if unit.on_base or (adds_nyl and _has_changes(unit)):
         return "its plan is not empty"
     return "changed by this pull request"

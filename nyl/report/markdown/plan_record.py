@@ -28,7 +28,7 @@ from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
 Changes = dict[str, tuple[str, str]]
 """Unit -> a summary of its change, and a short digest of it."""
-_LINE = re.compile(r"<!-- nyl:plan v1 ([\w+/=]+) -->")
+_PLAN_LINE = re.compile(r"<!-- nyl:plan v1 ([\w+/=]+) -->")
 _ALL_UNITS = "*"
 _NO_CHANGE = ("no change", "")
 _MAX_ROWS = 15
@@ -101,7 +101,8 @@ def plan_record(document: Mapping[str, Any]) -> PlanRecord:
     """Summarize the changes in a PlanReport. Environments that could not be planned are omitted."""
     record: PlanRecord = {}
     for environment, section in document["environments"].items():
-        if "source" not in section:
+        was_planned = "source" in section
+        if not was_planned:
             continue
         units = section["units"]
         record[environment] = {name: _change(unit) for name, unit in units.items() if unit["action"] != Action.NONE}
@@ -110,7 +111,7 @@ def plan_record(document: Mapping[str, Any]) -> PlanRecord:
 
 def with_record(markdown: str, record: PlanRecord, limit: int) -> str:
     """Append the record within `limit` bytes. A large plan is recorded as one digest per environment."""
-    combined = {environment: _combined(changes) for environment, changes in record.items()}
+    combined = {environment: _as_one_entry(changes) for environment, changes in record.items()}
     for candidate in (record, combined):
         text = f"{markdown.rstrip()}\n\n<!-- nyl:plan v1 {encode_record(candidate)} -->\n"
         if len(text.encode()) <= limit:
@@ -120,7 +121,7 @@ def with_record(markdown: str, record: PlanRecord, limit: int) -> str:
 
 def read_record(comment: str) -> PlanRecord:
     """Return the record in a comment's last line. It is empty if that line is missing or damaged."""
-    match = _LINE.fullmatch(last_line(comment))
+    match = _PLAN_LINE.fullmatch(last_line(comment))
     if match is None:
         return {}
     return decode_record(match[1], PlanRecord) or {}
@@ -150,7 +151,7 @@ def own_changes(current: PlanRecord, reviewed: PlanRecord, others: Sequence[Plan
         foreign: set[str] = set()
         for other in others:
             foreign |= other.get(environment, {}).keys() - own.keys()
-        if own == _combined(changes):  # its record of a large plan matches the whole push
+        if own == _as_one_entry(changes):  # its record of a large plan matches the whole push
             result[environment] = changes
         elif _ALL_UNITS in foreign:  # a record of a large plan may cover any unit
             result[environment] = {unit: change for unit, change in changes.items() if unit in own}
@@ -208,12 +209,14 @@ def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, Shown
         pending = tuple(change for change in shown.resources if change in at_base)
         units[row.unit] = replace(shown, resources=caused)
         pending_destructions[row.unit] = replace(row.pending, resources=pending)
+    on_base = tuple(row.unit for row in rows if row.on_base)
+    uncompared = tuple(row.unit for row in rows if row.is_uncompared)
     return ShownEnvironment(
         section.project,
         units=units,
         replacements={row.unit: Replacements.of(row) for row in own},
-        pending=tuple(row.unit for row in rows if row.on_base),
-        uncompared=tuple(row.unit for row in rows if row.is_uncompared),
+        pending=on_base,
+        uncompared=uncompared,
         pending_destructions=pending_destructions,
     )
 
@@ -226,7 +229,7 @@ def _difference_rows(environment: str, before: Changes | None, after: Changes) -
         absent = ("not planned", "")
     if _ALL_UNITS in before:
         # The record of a large plan can only be compared as a whole.
-        after = _combined(after)
+        after = _as_one_entry(after)
     for unit in sorted(before.keys() | after.keys()):
         old_summary, old_digest = before.get(unit, absent)
         new_summary, new_digest = after.get(unit, _NO_CHANGE)
@@ -255,15 +258,21 @@ def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
     summary = ", ".join([action, *(f"{count} to {verb}" for verb, count in sorted(counts.items()))])
     # The plan of a pull request that adds a type to `routineReplacements` lacks the marks that its merge has.
     resources = unit.get("resources")
-    unmarked = resources and [{key: each[key] for key in each if key != "routine"} for each in resources]
-    return summary, _digest([*_identity(unit), unmarked])
+    if resources:
+        resources = [_without_routine_flag(resource) for resource in resources]
+    return summary, _short_digest([*_identity(unit), resources])
+
+
+def _without_routine_flag(resource: Mapping[str, Any]) -> dict[str, Any]:
+    """If a pull request adds a type to `routineReplacements`, only the plan after the merge has the flag."""
+    return {key: value for key, value in resource.items() if key != "routine"}
 
 
 def _identity(unit: Mapping[str, Any]) -> list[str | None]:
     """Return the digests that tell two plans of a unit apart."""
     with_inputs = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
-    # A publication's digest does not cover the content of a removed file, such as its `Prune=false`.
-    if any("volume" in resource for resource in unit.get("resources", ())):
+    removes_volume = any("volume" in resource for resource in unit.get("resources", ()))
+    if removes_volume:
         return with_inputs
     # Otherwise the inputs are a last resort, because any merge to the unit changes them.
     if "changeDigest" in unit:
@@ -274,9 +283,9 @@ def _identity(unit: Mapping[str, Any]) -> list[str | None]:
     return with_inputs
 
 
-def _digest(value: object) -> str:
+def _short_digest(value: object) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:8]
 
 
-def _combined(changes: Changes) -> Changes:
-    return {_ALL_UNITS: (f"changed units: {len(changes)}", _digest(changes))}
+def _as_one_entry(changes: Changes) -> Changes:
+    return {_ALL_UNITS: (f"changed units: {len(changes)}", _short_digest(changes))}

@@ -83,27 +83,29 @@ class SectionedPlan(Struct, frozen=True):
     @property
     def images_length(self) -> int:
         """The number of characters that it takes to show each workload's changed images."""
-        return _length([_workload_excerpt(diff, 0) for diff in _clipped(self.workloads)])
+        return _length([_workload_excerpt(diff, extra=0) for diff in _with_clipped_lines(self.workloads)])
 
     def text(self, most: int | None = None) -> str:
         """Return the plan without its minor diffs. With `most`, shorten it to about that many characters."""
         parts = [self.summary, *self.workloads, *self.objects, *self.definitions, self.other_files]
         if most is None or _length(parts) <= most:
             return "".join(parts)
-        for_names = most - self.images_length
-        summary = _shortened_part(self.summary, max(most // 2, for_names - _USUAL_DIFF))
-        other_files = _shortened_part(self.other_files, max(most // 10, for_names - len(summary) - _SHORTEST_DIFF))
+        room_after_images = most - self.images_length
+        summary_limit = max(most // 2, room_after_images - _USUAL_DIFF)
+        summary = _shortened_part(self.summary, summary_limit)
+        files_limit = max(most // 10, room_after_images - len(summary) - _SHORTEST_DIFF)
+        other_files = _shortened_part(self.other_files, files_limit)
         diffs = self._shortened_diffs(most - len(summary) - len(other_files))
         return "".join([summary, *diffs, other_files])
 
     def _shortened_diffs(self, room: int) -> list[str]:
-        workloads = _clipped(self.workloads)
+        workloads = _with_clipped_lines(self.workloads)
         # A clipped line rarely shows its change, so the diffs that can be read come first.
-        objects = _clipped(sorted(self.objects, key=lambda diff: bool(_LONG_LINE.search(diff))))
-        definitions = _clipped(self.definitions)
+        objects = _with_clipped_lines(sorted(self.objects, key=lambda diff: bool(_LONG_LINE.search(diff))))
+        definitions = _with_clipped_lines(self.definitions)
         diffs = [*workloads, *objects, *definitions]
         shown = _fitted_workloads(workloads, room, longest=max(_LONG_WORKLOAD, _equal_share(diffs, room)))
-        shown += _fitted_others(objects, definitions, room - _length(shown))
+        shown += _fitted_non_workloads(objects, definitions, room - _length(shown))
         if omitted := len(diffs) - len(shown):
             shown.append(f"… {counted(omitted, 'diff')} omitted …\n")
         return shown
@@ -143,15 +145,15 @@ def _file_line(diff: str, file: ChangedFile | None) -> str:
     return f"  {_SIGNS.get(file.action, '~')} {file.path}"
 
 
-def _clipped(diffs: Sequence[str]) -> list[str]:
+def _with_clipped_lines(diffs: Sequence[str]) -> list[str]:
     return [_LONG_LINE.sub(r"\1 …", diff) for diff in diffs]
 
 
 def _fitted_workloads(diffs: Sequence[str], room: int, longest: int) -> list[str]:
     """Show the images of as many workloads as fit, and divide the remaining space among them."""
-    shortest = {}
+    shortest = {}  # by the diff's index, the length of an excerpt with only the images
     for index, diff in enumerate(diffs):
-        length = len(_workload_excerpt(diff, 0))
+        length = len(_workload_excerpt(diff, extra=0))
         if length <= room:
             shortest[index] = length
             room -= length
@@ -190,7 +192,8 @@ def _with_gaps(lines: Sequence[str], kept: set[int]) -> Iterator[str]:
             yield f"… {counted(len(run), 'line')} omitted …"
 
 
-def _fitted_others(objects: Sequence[str], definitions: Sequence[str], room: int) -> list[str]:
+def _fitted_non_workloads(objects: Sequence[str], definitions: Sequence[str], room: int) -> list[str]:
+    """Share the space equally if every diff can get `_USUAL_DIFF`. Otherwise, definitions get what objects leave."""
     diffs = [*objects, *definitions]
     if sum(min(len(diff), _USUAL_DIFF) for diff in diffs) <= room:
         return _fitted(diffs, room)

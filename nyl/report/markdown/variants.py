@@ -10,7 +10,7 @@ from nyl.report.markdown.grouping import code_list
 from nyl.report.markdown.heredocs import fold_heredocs
 
 _MAX_DIFFERING_LINES = 30
-_HEADINGS = ("  # ", "Changes to Outputs:")
+_TERRAFORM_HEADINGS = ("  # ", "Changes to Outputs:")
 _CHANGED_LINE = re.compile(r"\s*(?P<marker>[-+~]|-/\+|\+/-) (?P<text>.*)")
 _ENDING_SHARE = 10
 """A shortened text keeps a tenth of its length for its end, which has a plan's totals or an error's last words."""
@@ -126,10 +126,10 @@ def _difference_lines(labels: Sequence[str], rows: Sequence[Sequence[str]]) -> I
     heading = ""
     for row in rows:
         if len(set(row)) > 1:
-            yield heading  # an empty line separates the differences of one resource
+            yield heading  # the resource's heading before its first difference, and an empty line before the others
             # Without their common indentation, lines that differ only in it still look different.
             indent = min(len(line) - len(line.lstrip()) for line in row)
             yield from (f"{label:<{width}} {line[indent:]}" for label, line in zip(labels, row, strict=True))
             heading = ""
-        elif row[0].startswith(_HEADINGS):
+        elif row[0].startswith(_TERRAFORM_HEADINGS):
             heading = f"\n{row[0].strip()}"
