@@ -1,7 +1,13 @@
 """Format untrusted text, including plans, so that Markdown and HTML display it literally.
 
 Outside code, GitHub also interprets @mentions, #1, GH-1, commit ids, URLs, email addresses and :emoji:. That list may
-grow, so everything except plain English words is formatted as code.
+grow, so everything except plain English words is formatted as code. For example, `prose` turns the first line into the
+second:
+
+    see @alice and main.tf, then retry
+    see `@alice` and `main.tf`, then retry
+
+Use `code` for a name, `prose` for a sentence, `fence` for a tool's output, and `plan_fence` for a plan.
 """
 
 import re
@@ -28,13 +34,16 @@ _PLAIN_WORD = re.compile(rf"{_ENGLISH}|\d{{1,6}}")
 _PLAIN_SENTENCE = re.compile(rf"(?:(?:(?:{_ENGLISH})[,;:.!?]?|\d{{1,6}}[,;:!?]?)(?: |$))*")
 """A whole sentence of English words and short numbers, such as `2 files changed, so it runs.`"""
 _COMMIT = re.compile(r"(?<![A-Za-z])[A-Fa-f]{7,}(?![A-Za-z])")
+"""A word that could also be a commit ID, such as `defaced`."""
 _FINAL_PUNCTUATION = re.compile(r"[,;:.!?]$")
 _OPENS_PARENTHESIS = re.compile(r"\([^()]+")
 _CLOSES_PARENTHESIS = re.compile(r"[^()]+\)")
 _QUOTED = re.compile(r"((?<!\S)\(|)(?<![`\w])`([^`]+)`(\)?[,;:.!?]?)(?![`\w])")
+"""Text in backticks. The groups are an opening parenthesis, the text, and the punctuation after it."""
 _TAB = 4
 _TERRAFORM = re.compile(r'^(?:[-+~/ ]+ resource "|Changes to Outputs:)', re.MULTILINE)
 _MARKER = re.compile(r"( *)([-+~])( .*)")
+"""A changed line of a Terraform plan, such as `  ~ size = 1 -> 2`: its indentation, its marker and the rest."""
 HEREDOC = re.compile(r"([-+~ ]*+).*<<-EOT(?: #.*)?")
 """The line that opens a multi-line string in a plan. The group is its indentation and marker."""
 
@@ -224,13 +233,22 @@ def _after_last_carriage_return(line: str) -> str:
 
 
 def _markers_first(plan: str) -> Iterator[str]:
-    """Move Terraform's markers to the first column. A heredoc's text, such as a YAML list, is indented past them."""
+    """Move Terraform's markers to the first column, which is the only one that GitHub's diff highlighting reads.
+
+    A multi-line string (heredoc) can contain dashes that are not markers. Terraform prints the markers of its lines two
+    columns to the right of `EOT`, and the lines themselves further right:
+
+        ~ values = <<-EOT
+              - an unchanged item of a YAML list
+            - a removed line
+          EOT
+    """
     eot_column: int | None = None  # None outside a heredoc
     for line in plain_lines(plan):
         marked = _MARKER.fullmatch(line)
         if marked and (eot_column is None or len(marked[1]) <= eot_column + 2):
-            # GitHub's diff highlighting reads only the first column, and marks a changed line with `!`.
             indent, marker, rest = marked.groups()
+            # The highlighting expects `!` on a changed line.
             yield marker.replace("~", "!") + indent + rest
         else:
             yield line

@@ -1,4 +1,14 @@
-"""Arrange a report's environments: in stage order, with shared changes together and the base branch's work apart."""
+"""Group a report's environments, so that a change to both `dev` and `prod` appears once, under a heading for both.
+
+The comment's renderer calls these functions in order:
+
+1. `in_stage_order` sorts the environments.
+2. `split_by_origin` separates a pull request's own work from the work that is already pending on its base branch.
+3. `group_environments` puts environments with a common change in one *group*.
+4. `shared_units` and `shared_diagnostics` combine the equal entries within a group.
+
+An `Outcome` wraps the report of one environment, its `section`, and sorts the units into leaving, changed or unchanged.
+"""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 
@@ -13,15 +23,15 @@ from nyl.report.markdown.escape import code
 from nyl.report.markdown.outcomes import Outcome
 
 _MAX_GROUP = 20
-"""A section names all of its environments, and the names must stay readable."""
+"""A group's heading lists all of its environments, and must stay readable."""
 
 
 class SharedUnit(Struct, frozen=True):
-    """A unit's reports by environment, for the environments of a section in which they are alike."""
+    """A unit's reports by environment, for those environments of a group in which the reports are alike."""
 
     reports: dict[str, UnitReport]
     is_everywhere: bool = True
-    """Whether these are all the environments of the section."""
+    """Whether these are all the environments of the group."""
 
     @property
     def unit(self) -> UnitReport:
@@ -30,7 +40,7 @@ class SharedUnit(Struct, frozen=True):
 
     @property
     def label(self) -> str:
-        """The unit's name, followed by its environments unless the section's title names them."""
+        """The unit's name, followed by its environments unless the group's heading lists the same ones."""
         name = code(self.unit.unit)
         if self.is_everywhere:
             return name
@@ -38,7 +48,7 @@ class SharedUnit(Struct, frozen=True):
 
 
 class _Group(Struct, frozen=True):
-    """Environments that share a section, and the `change_key` of each of their changes."""
+    """Environments that share a heading, and the `change_key` of each of their changes."""
 
     members: list[Outcome]
     changes: set[Hashable]
@@ -59,7 +69,7 @@ def environments_of(outcomes: Iterable[Outcome]) -> list[str]:
 
 
 def in_stage_order(report: Report) -> Report:
-    """Sort the environments by stage. A report without stages keeps its processing order."""
+    """Sort the environments in the order in which a change reaches them. Without `stage_order`, keep their order."""
     position = {name: index for index, name in enumerate(report.stage_order)}
     ordered = sorted(report.environments, key=lambda section: position.get(section.environment, len(position)))
     return replace(report, environments=tuple(ordered))
@@ -74,6 +84,7 @@ def split_by_origin(section: EnvironmentReport) -> tuple[Outcome, Outcome]:
         if not pending or diagnostic.severity is Severity.ERROR:
             return False
         if diagnostic.code is Code.PLAN_UNITS_LEAVING:
+            # This one warning lists all leaving units, so it is the pull request's own if any of the units is.
             return all_leaving_are_pending
         return diagnostic.unit in pending
 
@@ -116,7 +127,10 @@ def shared_units(
     units_of: Callable[[Outcome], Iterable[UnitReport]],
     key: Callable[[UnitReport], Hashable],
 ) -> list[SharedUnit]:
-    """Combine the reports of a unit that have the same key. A unit's variants stay next to each other."""
+    """Combine a unit's reports from those environments in which `key` is equal.
+
+    If `db` has one key in `dev` and `staging` and another in `prod`, the result has two adjacent entries for `db`.
+    """
     if len(outcomes) == 1:
         return [SharedUnit({outcomes[0].section.environment: unit}) for unit in units_of(outcomes[0])]
     variants_by_name: dict[str, dict[Hashable, dict[str, UnitReport]]] = {}
@@ -133,7 +147,10 @@ def shared_units(
 
 
 def shared_diagnostics(outcomes: Sequence[Outcome]) -> Sequence[Diagnostic]:
-    """List each diagnostic once. In a section of several environments, its subject names those that have it."""
+    """List each diagnostic of a group once.
+
+    With several environments, `unit` becomes a label such as `dev/db, prod/db`, which is displayed as the subject.
+    """
     if len(outcomes) == 1:
         return outcomes[0].section.diagnostics
     subjects_by_diagnostic: dict[Diagnostic, list[str]] = {}

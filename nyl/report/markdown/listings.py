@@ -1,4 +1,19 @@
-"""Lists and tables of leaving, changed and unchanged units."""
+"""List a report's units: an alert for leaving units, a table of changed units, and a collapsed list of the rest.
+
+`leaving_block`, `changes_blocks` and `unchanged_block` each take the `Outcome`s of the environments that share a
+heading. A *row* describes a unit in those environments where it looks the same. A unit's *verdict* is its planned
+action, result or status, such as `execute` or `failed`.
+
+GitHub limits the size of a comment, so the alert and the table also have a *short form*, which is used if the full text
+does not fit. It has one bullet per verdict and reason, and can be cut after any name:
+
+    - **execute** (2), not deployed yet: `api`, `web`
+    - **blocked** (1), waits for api: `smoke`
+
+A `Block` carries both forms: `render` returns the full text, and `least` the pieces of the short form. A notice counts
+the omitted content, as in "the reasons for 3 units", where `times` is the number and `tells` supplies the words.
+`names` supplies the words for pieces that were cut.
+"""
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import partial
@@ -31,9 +46,11 @@ LONGEST_REASON = 300
 
 _MAX_UNCHANGED_NAMES = 100
 _MAX_REASONS = 8
+"""With more distinct reasons, the short form omits the reasons."""
 _MAX_ALERT_LINES = 20
 """With more leaving units, even the full alert groups them by reason, if they have few reasons."""
 _MAX_ROWS = 40
+"""A longer table is split and collapsed."""
 _PAST_TENSE_REPORTS = (ReportKind.RECONCILE, ReportKind.TEARDOWN)
 _FINISHED_REMOVALS = (Result.REMOVED, Result.RELEASED, Result.RETAINED)
 _VERDICT_HEADINGS = {
@@ -44,14 +61,14 @@ _VERDICT_HEADINGS = {
 
 
 class _Item(Struct, frozen=True):
-    """A unit's piece of a short form: its name, and any text that precedes it."""
+    """One piece of a short form: a unit's name, after a comma or after the start of a bullet."""
 
     row: SharedUnit
     text: str
 
 
 def leaving_block(outcome: Outcome, kind: ReportKind, *others: Outcome) -> Block | None:
-    """Return an alert that lists the units that leave these environments, if any."""
+    """Return an alert that lists the units that are removed from these environments or torn down, if any."""
     outcomes = [each for each in (outcome, *others) if each.leaving]
     rows = shared_units(outcomes, lambda each: each.leaving, _row_key)
     if not rows:
@@ -103,7 +120,7 @@ def unchanged_block(outcome: Outcome, *others: Outcome) -> Block | None:
 
 
 def reported_reason(unit: UnitReport) -> str:
-    """Return a unit's reason and details as one string, without the digest, which follows the unit's plan."""
+    """Return a unit's reason and details as one string. The change digest is omitted, as it appears under the plan."""
     return row_notes(unit, Medium.MARKDOWN)
 
 
@@ -129,9 +146,10 @@ def _leaving_opening(rows: Sequence[SharedUnit], count: int, kind: ReportKind, e
 
 
 def _displayed_teardowns(items: Sequence[_Item], visible: VisibleBlock) -> Iterator[Displayed]:
-    """Yield the teardowns that a reviewer can see in the alert.
+    """Yield the environment and unit of each teardown that a reviewer can see in the alert.
 
-    The run after the merge treats these as reviewed, so a unit whose name was cut off must not be among them.
+    The comment records them, and the run after the merge treats them as reviewed. A unit whose name was cut off must
+    therefore not be among them.
     """
     named = items if visible.is_full else items[: visible.item_count]
     for item in named:
@@ -148,6 +166,7 @@ def _row_key(unit: UnitReport) -> Hashable:
 
 
 def _is_routine(unit: UnitReport) -> bool:
+    """Return whether a unit runs without a problem, or only waits for producers that run first (`may_run`)."""
     if unit.plan_error is not None or is_denied(unit):
         return False
     return unit.verdict in RUNNING or unit.may_run
@@ -168,6 +187,7 @@ def _changes_block(rows: Sequence[SharedUnit], kind: ReportKind) -> Block:
             return folded(summary, _table(rows, kind))
         return _table(rows, kind)
 
+    # This lower bound saves rendering a table that cannot fit.
     minimum_size = sum(len(row.unit.unit) + len(_reason(row.unit)) for row in rows)
     return Block(
         Rank.CHANGES,
@@ -218,7 +238,7 @@ def _first_names(units: Sequence[UnitReport]) -> str:
 
 
 def _short_form(opening: str, rows: Sequence[SharedUnit], bullet: str, *, with_reasons: bool) -> list[_Item]:
-    """List the units' names, with one bullet for each verdict and reason. The list can be cut after any item."""
+    """Return one item per row. Joined, the items are `opening` and a list like the one in the module's docstring."""
     items: list[_Item] = []
     for heading, members in _bullet_groups(rows, with_reasons=with_reasons):
         before = f"{bullet}{heading}: "
@@ -276,4 +296,5 @@ def _seconds(unit: UnitReport) -> str:
     return f"{unit.duration_ms / 1000:.1f}\u00a0s"
 
 
+# Keep the names that earlier releases had in this module importable.
 offer_released_names(__name__)

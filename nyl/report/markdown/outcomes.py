@@ -1,4 +1,15 @@
-"""Classify units as leaving, changed or unchanged, and summarize their planned changes."""
+"""Classify units as leaving, changed or unchanged, and summarize their planned changes.
+
+A unit's `verdict` depends on the command: an `Action` in a plan, a `Result` in a run, a `UnitState` in `nyl status`, or
+a `Finding` in `nyl verify`. Its *category* is the verdict, except in the special cases that `_category` lists. A unit
+with a `forecast` waits for a producer, and its plan is provisional.
+
+`Outcome` classifies one environment's units, and the functions describe them:
+
+    headline          3 to execute, 1 awaiting approval
+    verdict_words     await approval
+    change_summary    2 to add, 1 to change
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -75,7 +86,7 @@ _UNCHANGED = frozenset({Action.NONE, Result.CURRENT, Result.RETAINED, Finding.CL
 RUNNING = frozenset(
     {Action.EXECUTE, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, UnitState.READY, UnitState.RUNNING}
 )
-"""Routine verdicts, which a long report can collapse."""
+"""The verdicts of units that run without a problem. A long report can collapse these units."""
 _DELETIONS = frozenset({Action.TEARDOWN, Action.RETAIN, Action.RELEASE, Result.PENDING_TEARDOWN, Result.TEARING_DOWN})
 _EFFECTS = {
     LeavingEffect.TEARDOWN: Action.TEARDOWN,
@@ -134,7 +145,8 @@ class Outcome(Struct, frozen=True, dict=True):
 
     @property
     def lacks_units(self) -> bool:
-        """Whether the environment has no enabled units. Unlike the rows, the graph is not limited by --unit."""
+        """Whether the environment has no enabled units."""
+        # --unit limits `section.units`, but the dependency graph always has all units.
         graph = self.section.graph
         return graph is not None and not graph.nodes
 
@@ -144,7 +156,7 @@ class Outcome(Struct, frozen=True, dict=True):
         return {unit.verdict for unit in self.section.units} == {Finding.UNVERIFIED}
 
     def leaving_words(self, unit: UnitReport) -> str:
-        """Return a leaving unit's headline label. Plans use `leaving` regardless of the effect."""
+        """Return the words that count a leaving unit. A plan has `leaving`, whether or not the unit is torn down."""
         if is_denied(unit):
             return _COUNT_LABELS[_DENIED]
         if isinstance(unit.verdict, Action) and unit.unit in self._leaving_names:
@@ -195,7 +207,7 @@ def unchanged_counts(units: Iterable[UnitReport]) -> Counter[str]:
 
 
 def verdict_words(unit: UnitReport) -> str:
-    """Return a verdict's label, such as `await approval`."""
+    """Return the words for one unit's verdict, such as `await approval`."""
     if unit.verdict is Action.TEARDOWN and is_denied(unit):
         return "teardown denied"
     return _UNIT_WORDS.get(unit.verdict) or _category(unit).replace("-", " ")
@@ -219,7 +231,7 @@ def _without_resource_actions(unit: UnitReport) -> str:
     lists_resources = unit.resources is not None
     has_text = bool(str(unit.changes).strip())
     assumed = list(map(reworded, unit.forecast.assumed)) if unit.forecast else []
-    # "No changes" would mislead, because the plan used values that the producers may change.
+    # For the `assumed` inputs, the plan used the producers' previous outputs. "No changes" would therefore mislead.
     if assumed and (lists_resources or not has_text):
         return f"may change with {enumerated(map(code, assumed), _MAX_ASSUMED_INPUTS)}"
     if not has_text:
@@ -234,7 +246,7 @@ def policy_counts(unit: UnitReport) -> str:
 
 
 def provisional_label(unit: UnitReport) -> str:
-    """Return the suffix that marks the results of a forecast."""
+    """Return the suffix that marks the results of a provisional plan."""
     return " (provisional)" if unit.forecast else ""
 
 
@@ -254,7 +266,7 @@ def resource_totals(units: Sequence[UnitReport]) -> list[str]:
 
 
 def _category(unit: UnitReport) -> str:
-    """Return the verdict, refined for denied units, blocked units that may run and units that are only renamed."""
+    """Return the unit's verdict, or a more specific category if one applies."""
     if is_denied(unit):  # by a policy
         return _DENIED
     if unit.cause is Cause.NEWER_COMMIT:  # it would destroy something that a newer commit may still need
@@ -302,6 +314,7 @@ def _sorted(units: Iterable[UnitReport]) -> tuple[UnitReport, ...]:
 
 
 def _position(unit: UnitReport) -> int:
+    """Return the sort key. A unit that is only renamed, or left to a newer commit, usually sorts by its verdict."""
     if unit.may_run or unit.policies:
         return _ORDER[_category(unit)]
     return _ORDER[unit.verdict]

@@ -1,7 +1,11 @@
 """Present the plan of a pull request in a project that nyl does not deploy.
 
 Without receipts, nyl would execute every unit as "not deployed yet". Another tool has deployed them, however, so the
-comment compares them with the base branch instead.
+comment compares them with the base branch instead. `compared_with_base` rewrites the report in that way, and
+`next_step_block` adds a note in the pull request that adds nyl to the project (`report.introduces_plans`).
+
+A unit is `on_base` if the pull request does not affect it. A unit that waits for its producers has a `wait`, which
+lists them, and a `forecast` if it has a provisional plan.
 """
 
 from collections.abc import Collection
@@ -69,6 +73,8 @@ def _is_unchanged(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: boo
         return False
     if unit.on_base:
         return True
+    # Showing the unit as unchanged would hide the tool's warnings. The pull request may have caused them, unless it
+    # only adds nyl.
     if unit.tool_warnings and not adds_nyl:
         return False
     if unit.resources is None:  # without a list of resource actions, the plan is not known to be empty
@@ -91,6 +97,7 @@ def _has_final_plan(unit: UnitReport, unchanged: Collection[str]) -> bool:
 
 
 def _compared(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -> UnitReport:
+    """Return the unit as the comment shows it: unchanged, to execute with a new reason, or still waiting."""
     if unit.unit in unchanged:
         return UnitReport(unit.unit, unit.kind, Action.NONE)
     reason = _reason(unit, adds_nyl=adds_nyl)
@@ -107,6 +114,7 @@ def _compared(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -
 
 
 def _reason(unit: UnitReport, *, adds_nyl: bool) -> str:
+    # The pull request that adds nyl adds every unit, but usually changes none of their files.
     is_unaffected = unit.on_base or adds_nyl
     if is_unaffected and unit.plan_error is not None:
         return "its changes are unknown"

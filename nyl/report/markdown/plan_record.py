@@ -1,10 +1,15 @@
-"""Write and read the records in the hidden lines of a plan comment.
+"""Write and read the two records that a plan comment keeps in hidden lines at its end:
 
-The plan record lists a plan's changes, so that a later plan can be compared with it. The comparison only informs
-reviewers.
+    <!-- nyl:shown v1 BASE64 -->
+    <!-- nyl:plan v1 BASE64 -->
 
-The shown record lists the pull request's own destructive changes that the comment displays, and limits what runs. After
-the merge, the Action passes it to `nyl reconcile --shown`.
+The *plan record* summarizes each changed unit, as in `{"prod": {"db": ("execute, 1 to update", "3fa9c2d1")}}`.
+`plan_record` builds it, and `with_record` appends it. After the merge, `read_record` reads it, and `differences`
+compares it with the new plan. That comparison only informs reviewers.
+
+The *shown record* limits what runs. It lists the destructive changes that the pull request causes and the comment
+displays, because merging approves only those. `shown_line` writes it. After the merge, the Action reads it with
+`read_shown` and passes it to `nyl reconcile --shown`.
 """
 
 import hashlib
@@ -30,6 +35,7 @@ Changes = dict[str, tuple[str, str]]
 """Unit -> a summary of its change, and a short digest of it."""
 _PLAN_LINE = re.compile(r"<!-- nyl:plan v1 ([\w+/=]+) -->")
 _ALL_UNITS = "*"
+"""The only key in an environment's `Changes` if the plan was too large to record unit by unit."""
 _NO_CHANGE = ("no change", "")
 _MAX_ROWS = 15
 _LONGEST_CELL = 90
@@ -45,16 +51,16 @@ Displayed = tuple[str, str, ShownUnit]
 
 
 class Replacements(Struct, frozen=True, omit_defaults=True):
-    """Identifies what a unit's replacements create, so that a comment does not cover one with other values."""
+    """Identifies the resources that a unit's replacements create. A merge does not approve ones with other values."""
 
     inputs: str | None = None
-    """The execution key or, if a forecast cannot know the values, the digest of the unit's own inputs."""
+    """The execution key. If a provisional plan cannot know the new values, the digest of the unit's own inputs."""
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
 
     @classmethod
     def of(cls, unit: UnitReport) -> "Replacements":
-        """Describe a planned or previewed unit."""
+        """Describe a planned unit. It has a `forecast` if its plan is provisional."""
         targets = replacement_targets(unit.resources or (), unit.resource_values)
         if unit.forecast is None:
             return cls(unit.execution_key, targets)
@@ -74,7 +80,10 @@ class ShownEnvironment(Struct, frozen=True):
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
-    """By changed unit. They are not in `units`, so that earlier releases do not count them as approved."""
+    """For a unit that the pull request changes, the destructions that the base branch plans too.
+
+    They are kept out of `units`, where earlier releases of nyl would count them as approved.
+    """
 
     def comment_on(self, unit: str, number: int) -> PlanComment:
         """Return one unit's part of the record in pull request `number`."""
@@ -141,9 +150,10 @@ def differences(reviewed: PlanRecord, current: PlanRecord) -> str:
 
 
 def own_changes(current: PlanRecord, reviewed: PlanRecord, others: Sequence[PlanRecord]) -> PlanRecord:
-    """Return the part of a push's plan to compare with one of its pull requests, whose record is `reviewed`.
+    """Return the part of the `current` plan to compare with the pull request whose record is `reviewed`.
 
-    It omits the units that only the `others` planned. A unit that no pull request planned concerns all of them.
+    One push can merge several pull requests. Units that only the `others` planned are omitted. A unit that no pull
+    request planned is kept, so each pull request reports it as a difference.
     """
     result: PlanRecord = {}
     for environment, changes in current.items():
@@ -173,7 +183,8 @@ def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str
     sections = {section.environment: section for section in report.environments}
     environments = {}
     for name, units in _merged(displayed).items():
-        # The merge approves nothing there, even if the environment follows the branch again later.
+        # If only a promotion deploys the environment, the merge approves no changes in it. That must remain so even if
+        # the environment is later set to follow the branch.
         if not sections[name].awaits_promotion:
             environments[name] = _shown_environment(sections[name], units)
     if not environments:
@@ -195,7 +206,10 @@ def without_shown(comment: str) -> str:
 
 
 def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, ShownUnit]) -> ShownEnvironment:
-    """A merge approves the pull request's own changes, not those that an earlier merge left waiting."""
+    """Separate the pull request's own changes from those that an earlier merge left waiting on the base branch.
+
+    Merging approves only its own. A unit is `on_base` if all its work was waiting, and has `pending` if a part was.
+    """
     rows = [row for row in section.units if row.unit in displayed]
     own = [row for row in rows if not (row.on_base or row.is_uncompared)]
     units = {row.unit: displayed[row.unit] for row in own}
@@ -253,10 +267,10 @@ def _merged(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
 
 
 def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
+    """Return the summary and the digest of a unit in a plan's JSON."""
     counts = Counter(resource["action"] for resource in unit.get("resources", ()))
     action = "provisional" if "preview" in unit else unit["action"]
     summary = ", ".join([action, *(f"{count} to {verb}" for verb, count in sorted(counts.items()))])
-    # The plan of a pull request that adds a type to `routineReplacements` lacks the marks that its merge has.
     resources = unit.get("resources")
     if resources:
         resources = [_without_routine_flag(resource) for resource in resources]
@@ -269,15 +283,21 @@ def _without_routine_flag(resource: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _identity(unit: Mapping[str, Any]) -> list[str | None]:
-    """Return the digests that tell two plans of a unit apart."""
+    """Return the digests that distinguish two plans of a unit.
+
+    The digests of its inputs are a last resort. Any other merge to the unit changes them, so an identical plan would be
+    reported as different.
+    """
     with_inputs = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
+    # The change digest of a KubernetesPublication does not cover the content of a removed manifest. If that is a
+    # volume, the content matters, because its `Prune=false` protects the data.
     removes_volume = any("volume" in resource for resource in unit.get("resources", ()))
     if removes_volume:
         return with_inputs
-    # Otherwise the inputs are a last resort, because any merge to the unit changes them.
     if "changeDigest" in unit:
         return [unit["changeDigest"]]
-    # A publication that waits for an image has no digest yet, but its provisional plan identifies the written objects.
+    # A KubernetesPublication that waits for an image has no change digest yet, but its provisional plan has the values
+    # of the objects that it writes.
     if unit.get("kind") == PUBLICATION_KIND and "resourceValues" in unit:
         return [digest(unit["resourceValues"])]
     return with_inputs

@@ -1,7 +1,15 @@
 """Show the manifest diffs of `nyl plan` and `nyl diff-tree` in limited space.
 
-The space goes first to the summary and the changed images, then to the names of the files, and then to the diffs of
-workloads, other objects and definitions. Diffs are shortened one by one, so that a large one displaces no others.
+Such a plan has a summary, and a diff for each Kubernetes object. `SectionedPlan.split` sorts these parts, and
+`SectionedPlan.text` joins them within a limit. The space goes to the parts in this order:
+
+1. The summary, and the lines that change container images.
+2. The names of the changed files.
+3. The diffs of *workloads*, which are objects that run Pods, and then those of other objects.
+4. The diffs of *definitions*, which are CustomResourceDefinitions and usually long and generated.
+
+Diffs are shortened one by one, so that a large one displaces no others. *Minor* diffs, which change only version labels
+or comments, are never shown.
 """
 
 import re
@@ -22,13 +30,13 @@ _SHORTEST_DIFF = 1_500
 _LONG_WORKLOAD = 12_000
 """In characters. Beyond this, a workload's diff gets no more than the other diffs."""
 _LONG_LINE = re.compile(r"^(.{200}).{200,}", re.MULTILINE)
-"""Such as a dashboard's JSON. A shortened plan shows only its start."""
+"""A line of 400 characters or more, such as a dashboard's JSON. A shortened plan shows only the first 200."""
 _HEADER = re.compile(r"--- (?:a/(?P<old>.*)|/dev/null)\n\+\+\+ (?:b/(?P<new>.*)|/dev/null)\n")
 _SIGNS = {ResourceAction.CREATE: "+", ResourceAction.DELETE: "-"}
 _WORKLOAD_FOLDER = re.compile(r"(?:^|/)(?:\w+\.apps|\w+\.batch|pod|rollout\.argoproj\.io)/")
 _IMAGE_FIELD = re.compile(r"^[-+][- ]*(?:image|imageName|\w+Image): ", re.MULTILINE)
 _IMAGE_REFERENCE = re.compile(r"[-+].*\w/[\w.-]+[:@]\w")
-"""Operators take the images that they start as arguments or environment variables."""
+"""An image in any other changed line, such as `+ - --reloader=org/reloader:v2` in a Kubernetes operator's arguments."""
 
 
 class SectionedPlan(Struct, frozen=True):
@@ -39,7 +47,7 @@ class SectionedPlan(Struct, frozen=True):
     objects: tuple[str, ...]
     definitions: tuple[str, ...]
     has_minor_diffs: bool
-    """Whether the plan has further diffs, which the summary counts."""
+    """Whether the plan has minor diffs. The summary gives their number."""
     other_files: str = ""
     """Lists the files that the summary only counts."""
 
@@ -53,6 +61,7 @@ class SectionedPlan(Struct, frozen=True):
                 workloads.append(text)
             else:
                 texts[kind].append(text)
+        # Workloads whose image changes come first.
         workloads.sort(key=lambda diff: not _IMAGE_FIELD.search(diff))
         return cls(
             summary="".join(texts[SectionKind.SUMMARY]),
@@ -65,7 +74,7 @@ class SectionedPlan(Struct, frozen=True):
     @classmethod
     def split(cls, text: str, sections: Sequence[PlanSection]) -> "SectionedPlan | None":
         """Split a plan's text. Return None if it has no sections, or they do not match it."""
-        # Masking a secret of several lines removes lines. The sections would then hide the wrong ones.
+        # A section is a number of lines. Masking a multi-line secret removes lines, which would shift the boundaries.
         if not sections or text.count("\n") != sum(section.lines for section in sections):
             return None
         lines = text.split("\n")
@@ -90,6 +99,8 @@ class SectionedPlan(Struct, frozen=True):
         parts = [self.summary, *self.workloads, *self.objects, *self.definitions, self.other_files]
         if most is None or _length(parts) <= most:
             return "".join(parts)
+        # The summary and the list of files each leave room for the images and for one diff. However many images change,
+        # the summary may use half of the space, and the list a tenth.
         room_after_images = most - self.images_length
         summary_limit = max(most // 2, room_after_images - _USUAL_DIFF)
         summary = _shortened_part(self.summary, summary_limit)
@@ -112,7 +123,7 @@ class SectionedPlan(Struct, frozen=True):
 
 
 def _file_in_saved_diff(diff: str) -> ChangedFile | None:
-    """Read a diff's header, because a plan file stores the path nowhere else."""
+    """Return the file in a diff's `---` and `+++` lines. The sections in a saved plan file do not record their path."""
     header = _HEADER.match(diff)
     if header is None:
         return None
@@ -139,7 +150,7 @@ def _other_files(summary: str, file_lines: Sequence[str]) -> str:
 
 
 def _file_line(diff: str, file: ChangedFile | None) -> str:
-    """Name a diff's file as a summary does."""
+    """Return a line in the summary's format, such as `  + web/service.yaml`."""
     if file is None:  # a notice of one line, which names the file
         return "  ~ " + diff.partition("\n")[0]
     return f"  {_SIGNS.get(file.action, '~')} {file.path}"

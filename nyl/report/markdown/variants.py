@@ -1,4 +1,14 @@
-"""Show a text, such as a plan, that has a variant in each environment or is too long to show whole."""
+"""Show a text, such as a plan, that differs between environments or is too long.
+
+If a unit's plans for `dev` and `prod` are nearly equal, `variants_text` shows the first plan, followed by:
+
+    # aws_instance.web will be updated in-place
+    dev:  ~ size = 1 -> 2
+    prod: ~ size = 4 -> 8
+
+The caller marks the plans with "differs" if `planned_values` is unequal between the environments, and likewise the
+changed inputs with `new_inputs`. `shortened` and `largest_fitting` reduce a text to a limit.
+"""
 
 import re
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
@@ -17,7 +27,7 @@ _ENDING_SHARE = 10
 
 
 def variants_text(texts: Mapping[str, str], render: Callable[[str], str]) -> str:
-    """Show the first environment's text and the lines that differ in the others. Unlike texts are shown whole."""
+    """Show the first environment's text and the lines that differ in the others. If too many differ, show each text."""
     variants: dict[str, list[str]] = {}
     for environment, text in texts.items():
         variants.setdefault(text, []).append(environment)
@@ -32,10 +42,10 @@ def variants_text(texts: Mapping[str, str], render: Callable[[str], str]) -> str
 
 
 def planned_values(unit: UnitReport) -> Hashable:
-    """Identify what a unit's plan sets. Old and unchanged values, such as a resource's ID, do not count.
+    """Return a key that is equal for plans that set the same values. Old and unchanged values, like IDs, are ignored.
 
-    The text decides, because previews may have no `resource_values`, and those omit outputs. A plan in an unknown
-    format counts in full.
+    The key comes from the plan's text, because `unit.resource_values` omits outputs and a provisional plan may lack it.
+    For a plan in an unknown format, the key is the whole text.
     """
     plan = str(unit.changes or "")
     if is_terraform_plan(plan):
@@ -46,14 +56,14 @@ def planned_values(unit: UnitReport) -> Hashable:
 
 
 def new_inputs(unit: UnitReport) -> Hashable:
-    """Identify a unit's changed inputs without their old values."""
+    """Return a key that is equal for units whose inputs change to the same values, whatever the old values were."""
     if (inputs := unit.explanation) is None:
         return None
     return inputs.fields, inputs.files, tuple(change.new for change in inputs.values)
 
 
 def shortened(text: str, most: int) -> str:
-    """Keep about `most` characters of a text. Fold a plan's long values, and then omit lines before the end."""
+    """Keep about `most` characters. First shorten a Terraform plan's multi-line strings, and then cut the middle."""
     text = fold_heredocs(text, most)
     if len(text) <= most:
         return text
@@ -76,7 +86,7 @@ def largest_fitting(render: Callable[[int], str], room: int) -> str:
         if size <= room:
             return text
         proportional = most * room // size
-        # Lose at least 2%, because a result that is only a few bytes too long would take many rounds.
+        # Shrink by at least 2%, because a result that is only a few bytes too long would take many rounds.
         most = min(proportional, most - most // 50 - 1)
     return ""
 
@@ -93,6 +103,7 @@ def _terraform_values(lines: Sequence[str]) -> Iterator[str]:
 
 
 def _without_old_value(marker: str, text: str) -> str:
+    """Turn `~ size = 1 -> 2` into `~ size = 2`, and `- size = 1` into `- size`."""
     name, _, value = text.partition(" = ")
     name = name.rstrip()  # it is padded to the longest name in its block
     if marker == "-":
@@ -122,12 +133,13 @@ def _differences(variants: Mapping[str, Sequence[str]]) -> str:
 
 
 def _difference_lines(labels: Sequence[str], rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    """Yield the differing rows as in the module's example. A row has the same line from each variant."""
     width = max(map(len, labels))
     heading = ""
     for row in rows:
         if len(set(row)) > 1:
             yield heading  # the resource's heading before its first difference, and an empty line before the others
-            # Without their common indentation, lines that differ only in it still look different.
+            # Remove only the common indentation, so that a difference in indentation remains visible.
             indent = min(len(line) - len(line.lstrip()) for line in row)
             yield from (f"{label:<{width}} {line[indent:]}" for label, line in zip(labels, row, strict=True))
             heading = ""
