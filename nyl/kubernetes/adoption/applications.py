@@ -224,14 +224,16 @@ def read_applications(data: bytes, file: str) -> list[ApplicationDocument]:
 def find_applications(tree: WholeTree, directory: str, excluded: Collection[str]) -> list[ApplicationDocument]:
     """Return the Applications in the files under `directory`, except in the `excluded` directories."""
     skipped = tuple(f"{folder}/" for folder in excluded)
+    regular_files = (path for path, entry in tree.under(directory) if entry.is_regular)
     paths = [
-        path
-        for path, entry in tree.under(directory)
-        if path.endswith((".yaml", ".yml", ".json")) and entry.is_regular and not path.startswith(skipped)
+        path for path in regular_files if path.endswith((".yaml", ".yml", ".json")) and not path.startswith(skipped)
     ]
     files = {path: data for path, data in sorted(tree.read_many(paths).items()) if _may_declare_applications(data)}
-    changed_by = _transformed_files(tree) if files else {}
-    return [document for path, data in files.items() for document in _in_file(tree, path, data, changed_by.get(path))]
+    kustomization_of = _transforming_kustomizations(tree) if files else {}
+    documents: list[ApplicationDocument] = []
+    for path, data in files.items():
+        documents += _documents_in_file(tree, path, data, kustomization_of.get(path))
+    return documents
 
 
 def image_updater_files(files: Mapping[str, bytes]) -> list[str]:
@@ -294,14 +296,16 @@ def _without_nulls(value: Any) -> Any:
     }
 
 
-def _in_file(tree: WholeTree, path: str, data: bytes, kustomization: str | None) -> Iterator[ApplicationDocument]:
-    charts = (
-        folder for folder in ("", *ancestor_directories(path)) if tree.entry(posixpath.join(folder, "Chart.yaml"))
-    )
-    if (chart := next(charts, None)) is not None:
-        problem = NotConvertible("A Helm chart generates Applications.", FROM_CLUSTER)
-        yield ApplicationDocument({}, Location(posixpath.join(chart, "Chart.yaml")), problem)
-        return
+def _documents_in_file(
+    tree: WholeTree, path: str, data: bytes, kustomization: str | None
+) -> Iterator[ApplicationDocument]:
+    """Yield a file's Applications, with a `problem` if Helm or `kustomization` processes the file before Argo CD."""
+    for directory in ("", *ancestor_directories(path)):
+        chart_file = posixpath.join(directory, "Chart.yaml")
+        if tree.entry(chart_file):
+            problem = NotConvertible("A Helm chart generates Applications.", FROM_CLUSTER)
+            yield ApplicationDocument({}, Location(chart_file), problem)
+            return
     try:
         documents = read_applications(data, path)
     except NylError as error:
@@ -317,25 +321,34 @@ def _in_file(tree: WholeTree, path: str, data: bytes, kustomization: str | None)
             yield document
 
 
-def _transformed_files(tree: WholeTree) -> dict[str, str]:
-    """Map each file that a kustomization with patches or other transformations builds to that kustomization."""
+def _transforming_kustomizations(tree: WholeTree) -> dict[str, str]:
+    """Map each path to a kustomization that may change it, such as `{"base/api.yaml": "prod/kustomization.yaml"}`.
+
+    In that example, `prod` has patches and includes `../base`, whose own kustomization includes `api.yaml`.
+    """
     files = [p for p, entry in tree.under("") if posixpath.basename(p) in KUSTOMIZATION_FILES and entry.is_regular]
-    resources: dict[str, list[str]] = {}
+    included_by_directory: dict[str, list[str]] = {}
     transforming = []
     for file, data in sorted(tree.read_many(files).items()):
-        with suppress(NylError):
-            document = read_mapping(data, file)
-            folder = posixpath.dirname(file)
-            lists = (document.get(field) for field in ("resources", "bases", "components"))
-            entries = (str(entry) for items in lists if isinstance(items, list) for entry in items)
-            resources[folder] = [posixpath.normpath(posixpath.join(folder, entry)) for entry in entries]
-            if any(value for field, value in document.items() if field not in _PLAIN_KUSTOMIZATION):
+        with suppress(NylError):  # Skip a kustomization that is not a valid YAML mapping.
+            kustomization = read_mapping(data, file)
+            directory = posixpath.dirname(file)
+            included_by_directory[directory] = list(_included_paths(kustomization, directory))
+            if any(value for field, value in kustomization.items() if field not in _PLAIN_KUSTOMIZATION):
                 transforming.append(file)
-    reached: dict[str, str] = {}
+    kustomization_of: dict[str, str] = {}
     for file in transforming:
-        pending = list(resources[posixpath.dirname(file)])
+        pending = list(included_by_directory[posixpath.dirname(file)])
         while pending:
-            if (path := pending.pop()) not in reached:
-                reached[path] = file
-                pending += resources.get(path, ())
-    return reached
+            path = pending.pop()
+            if path not in kustomization_of:
+                kustomization_of[path] = file
+                pending += included_by_directory.get(path, ())
+    return kustomization_of
+
+
+def _included_paths(kustomization: Mapping[str, Any], directory: str) -> Iterator[str]:
+    for field in ("resources", "bases", "components"):
+        entries = kustomization.get(field)
+        if isinstance(entries, list):
+            yield from (posixpath.normpath(posixpath.join(directory, str(entry))) for entry in entries)

@@ -7,6 +7,7 @@ import copy
 import posixpath
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 
 from msgspec import Struct
@@ -40,7 +41,7 @@ def add_chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkou
     if options.namespace not in ("", draft.application.namespace):
         metadata["namespace"] = options.namespace
         problem = "`helm.namespace` differs from the destination, and nyl also uses it for objects without a namespace."
-        draft.reviews.append(ReviewNote(problem, "check the namespaces with `nyl render`", True))
+        draft.reviews.append(ReviewNote(problem, "check the namespaces with `nyl render`", disables=True))
     draft.review_capabilities(options.kube_version, options.api_versions)
     files = [file for path in options.value_files for file in _values_files(draft, source, path, checkout, access)]
     text = options.values if options.values_object is None else write(options.values_object)
@@ -49,12 +50,12 @@ def add_chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkou
         files.append(_ValuesFile(draft.add_file("values.yaml", text.encode()), text.encode()))
         values = {}
     for name, value in _parameters(draft, source, checkout, access):
-        _set_parameter(draft, values, name, value, files, is_chart_known=checkout is not None)
+        _set_parameter(draft, values, name, value, files, is_chart_in_git=checkout is not None)
     if not _fits_inline(values):
         files.append(_ValuesFile(draft.add_file("parameters.yaml", write(values).encode()), None))
         values = {}
     spec = {
-        "chart": _chart(draft, source, checkout),
+        "chart": _chart_field(draft, source, checkout),
         "valueFiles": [file.path for file in files],
         "ignoreMissingValueFiles": options.ignore_missing_value_files and bool(options.value_files),
         "skipCrds": options.skip_crds,
@@ -74,11 +75,12 @@ def parameter_value(text: str, *, is_string: bool) -> Any:
 
 def _scalar(escaped: str, is_string: bool) -> Any:
     text = re.sub(r"\\(.?)", r"\1", escaped, flags=re.DOTALL)
-    if not is_string and text.lower() in _WORDS:
+    if is_string:
+        return text
+    if text.lower() in _WORDS:
         return _WORDS[text.lower()]
-    return (
-        int(text) if not is_string and len(text) < 21 and _INTEGER.fullmatch(text) and abs(int(text)) < 2**63 else text
-    )
+    is_int64 = len(text) < 21 and _INTEGER.fullmatch(text) and abs(int(text)) < 2**63
+    return int(text) if is_int64 else text
 
 
 def _fits_inline(values: dict[str, Any]) -> bool:
@@ -86,7 +88,7 @@ def _fits_inline(values: dict[str, Any]) -> bool:
     return text.count("\n") <= _MAX_INLINE_LINES and not has_template_tags(text) and "|" not in text
 
 
-def _chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout | None) -> dict[str, str]:
+def _chart_field(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout | None) -> dict[str, str]:
     if checkout is not None:
         path = repository_path("", source.path)
         if checkout.url is None:
@@ -104,7 +106,8 @@ def _version(draft: Draft, source: DeclaredApplicationSource) -> str:
     """Return the chart's version. A range becomes the version that Argo CD resolved, if the input has a status."""
     application = draft.application
     version = source.target_revision
-    revisions = application.status.sync.revisions if application.spec.sources else (application.status.sync.revision,)
+    sync = application.status.sync
+    revisions = sync.revisions if application.spec.sources else (sync.revision,)  # One per source, in the same order.
     resolved = dict(zip((item.url + item.chart for item in application.sources), revisions, strict=False))
     current = resolved.get(source.url + source.chart, "")
     if is_exact_version(version) or not is_exact_version(current):
@@ -128,7 +131,8 @@ def _locate(
         if path.startswith(("secrets://", "secrets+")):  # helm-secrets also has schemes such as `secrets+age-import`.
             fix = "leave this Application in Argo CD, because nyl would commit the decrypted values to Git"
         raise NotConvertible(f"It reads a values file from a {path.partition(':')[0]}:// URL.", fix)
-    return checkout, repository_path(repository_path("", source.path) if checkout else "", path)
+    chart_directory = repository_path("", source.path) if checkout else ""
+    return checkout, repository_path(chart_directory, path)
 
 
 def _values_files(
@@ -159,50 +163,58 @@ def _parameters(
         items = value if isinstance(value, list) else [value]
         if any(isinstance(item, int) and abs(item) >= _EXPONENT_FROM for item in items):
             problem = f"The parameter {parameter.name} is a large integer, which the chart may print with an exponent."
-            draft.reviews.append(
-                ReviewNote(problem, "check it with `nyl render`, and quote the value if necessary", True)
-            )
+            fix = "check it with `nyl render`, and quote the value if necessary"
+            draft.reviews.append(ReviewNote(problem, fix, disables=True))
         yield parameter.name, value
     for file in options.file_parameters:
         repository, path = _locate(draft, source, file.path, checkout, access)
         content = repository.read(path) if repository else None
-        if content is None or content.decode(errors="replace").encode() != content:
+        if content is None or not _is_utf8(content):
             raise NotConvertible(f"The file parameter {file.name} is not a text file in a Git repository.")
         problem = f"{path} was copied into the value {file.name}."
         draft.reviews.append(ReviewNote(problem, "edit the Release's value from now on"))
         yield file.name, content.decode()
 
 
+def _is_utf8(content: bytes) -> bool:
+    return content.decode(errors="replace").encode() == content
+
+
 def _set_parameter(
-    draft: Draft, values: dict[str, Any], name: str, value: Any, files: list[_ValuesFile], *, is_chart_known: bool
+    draft: Draft, values: dict[str, Any], name: str, value: Any, files: list[_ValuesFile], *, is_chart_in_git: bool
 ) -> None:
     """Set a value. An index changes a list from the values files, which must therefore be copied."""
     keys = _keys(name)
-    inherited: Any = {}
+    file_values: Any = {}
     if any(isinstance(key, int) for key in keys):
-        if not is_chart_known and any(file.path.startswith("$chart/") for file in files):
+        if not is_chart_in_git and any(file.path.startswith("$chart/") for file in files):
             fix = "set the whole list in `helm.valuesObject`"
             raise NotConvertible(f"The parameter {name} may change a list in one of the chart's values files.", fix)
         for file in files:
-            inherited = deep_merge(inherited, read_mapping(file.content or b"", file.path))
+            file_values = deep_merge(file_values, read_mapping(file.content or b"", file.path))
     parent: Any = values
-    for key, following in zip(keys, (*keys[1:], None), strict=True):
-        if isinstance(key, int):
-            parent.extend([None] * (key + 1 - len(parent)))
-        inherited = inherited.get(key) if isinstance(inherited, dict) else None
-        if following is None:
-            parent[key] = value
-            return
-        container = list if isinstance(following, int) else dict
-        if not isinstance(parent[key] if isinstance(key, int) else parent.get(key), container):
-            parent[key] = container()
-            if container is list and isinstance(inherited, list):
-                parent[key] = copy.deepcopy(inherited)
+    for key, next_key in pairwise(keys):
+        file_values = file_values.get(key) if isinstance(file_values, dict) else None
+        _pad_list(parent, key)
+        child = parent[key] if isinstance(key, int) else parent.get(key)
+        needed_type = list if isinstance(next_key, int) else dict
+        if not isinstance(child, needed_type):
+            parent[key] = needed_type()
+            if needed_type is list and isinstance(file_values, list):
+                parent[key] = copy.deepcopy(file_values)
                 problem = (
                     f"The parameter {name} changes a list in a values file, so the Release has a copy of the list."
                 )
                 draft.reviews.append(ReviewNote(problem, "edit the list in the Release from now on"))
         parent = parent[key]
+    _pad_list(parent, keys[-1])
+    parent[keys[-1]] = value
+
+
+def _pad_list(parent: Any, key: str | int) -> None:
+    """If `key` is a list index, append nulls until the list has that index."""
+    if isinstance(key, int):
+        parent.extend([None] * (key + 1 - len(parent)))
 
 
 def _keys(name: str) -> list[str | int]:
@@ -212,6 +224,8 @@ def _keys(name: str) -> list[str | int]:
         match = _SEGMENT.match(name, position)
         if match is None:
             raise NotConvertible(f"The Helm parameter {name!r} is not a plain path.", "move it to `helm.valuesObject`")
-        keys += [re.sub(r"\\(.)", r"\1", match[1]), *map(int, re.findall(r"\d+", match[2]))]
+        escaped_key, indexes = match.groups()
+        keys.append(re.sub(r"\\(.)", r"\1", escaped_key))
+        keys += map(int, re.findall(r"\d+", indexes))
         position = match.end()
     return keys

@@ -115,12 +115,14 @@ def convert(
     trial = TrialRendering(session, applications)
     if not applications:
         return Conversion(outcomes, {}, trial)
-    repository = None if trial.remote_url else trial.assumed_url or "."
-    choices = choose_targets(applications, session.declarations, target, repository)
+    publication_url = None  # A target publishes to the project's remote by default.
+    if not trial.remote_url:
+        publication_url = trial.assumed_url or "."
+    choices = choose_targets(applications, session.declarations, target, publication_url)
     for cluster, choice in choices.items():
         members = [item for item in outcomes if item.application and cluster_of(item.application) == cluster]
         _start_drafts(session, choice, members)
-    _name_groups(session, outcomes)
+    _assign_group_directories(session, outcomes)
     for outcome in outcomes:
         if outcome.draft is not None:
             with outcome.skipping_on_error():
@@ -128,16 +130,16 @@ def convert(
 
     def render(outcome: ConversionOutcome) -> None:
         with outcome.skipping_on_error():
-            _render(trial, outcome)
+            _render_and_review(trial, outcome)
 
     with ThreadPoolExecutor(session.options.concurrency) as pool:
         list(pool.map(render, outcomes))
     if session.cancellation.cancelled:
         raise NylError(Code.RUN_CANCELLED, "Discovery was cancelled; nothing was written.", "run the command again")
     drafted = [outcome for outcome in outcomes if outcome.draft]
-    _skip_invalid([], drafted, lambda members: first_error(dict(_files(session, members))))
+    _skip_invalid([], drafted, lambda members: first_error(dict(_project_files(session, members))))
     _review_shared_objects(outcomes)
-    return Conversion(outcomes, dict(_files(session, outcomes)), trial)
+    return Conversion(outcomes, dict(_project_files(session, outcomes)), trial)
 
 
 def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
@@ -145,7 +147,7 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
     if outcome.problem is None:
         with outcome.skipping_on_error():
             checked_name(document.name, "the Application", None)
-            parse_application(document.value)  # Redaction would hide a URL with credentials.
+            parse_application(document.value)
             value, outcome.secrets = without_secrets(document.value, committed)
             outcome.application = parse_application(value)
     return outcome
@@ -153,31 +155,33 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
 
 def _start_drafts(session: RenderSession, choice: TargetChoice, outcomes: Sequence[ConversionOutcome]) -> None:
     """Give a draft to each Application that the target does not have and that is declared unambiguously."""
-    covered = set(_generated_applications(session, choice))
+    already_generated = set(_generated_applications(session, choice))
     by_name: dict[tuple[str, str], list[tuple[ConversionOutcome, Application]]] = {}
     for outcome in outcomes:
         assert outcome.application is not None
         key = (outcome.application.metadata.namespace or choice.argocd_namespace, outcome.document.name)
         outcome.target = choice
-        if key not in covered and not _reads_publication(session, outcome.application):
+        if key not in already_generated and not _reads_publication(session, outcome.application):
             by_name.setdefault(key, []).append((outcome, outcome.application))
-    for (outcome, application), *others in by_name.values():
+    for first, *duplicates in by_name.values():
+        outcome, application = first
         try:
             if choice.problem is not None:
                 raise choice.problem
-            if differing := [item.document.location for item, other in others if other.spec != application.spec]:
+            differing = [item.document.location for item, other in duplicates if other.spec != application.spec]
+            if differing:
                 fix = "convert one cluster at a time with `nyl discover DIR --target NAME`"
                 raise NotConvertible(f"It is declared differently in {enumerated(differing, 3)}.", fix)
             outcome.settings = group_settings(application, choice.argocd_namespace)
         except NylError as error:
-            for failed in (outcome, *(item for item, _ in others)):
+            for failed, _ in (first, *duplicates):
                 failed.skip(error)
             continue
-        outcome.draft = Draft(application, "", reviews=list(metadata_reviews(application)))
+        outcome.draft = Draft(application, directory="", reviews=list(metadata_reviews(application)))
         if outcome.secrets:
             problem = f"Values that look like secrets were replaced with {PLACEHOLDER}: {enumerated(outcome.secrets)}."
             fix = f"restore the values that are not secret, or refer to a Secret in the cluster; {KEEP_LIVE_SECRET}"
-            outcome.draft.reviews.append(ReviewNote(problem, fix, True))
+            outcome.draft.reviews.append(ReviewNote(problem, fix, disables=True))
 
 
 def _generated_applications(session: RenderSession, choice: TargetChoice) -> Iterator[tuple[str, str]]:
@@ -185,10 +189,12 @@ def _generated_applications(session: RenderSession, choice: TargetChoice) -> Ite
     if choice.existing is None:
         return
     plan = plan_target(session, choice.existing.target)
-    local = session.declarations.releases
+    local_releases = session.declarations.releases
     releases = [(release.group, release.document) for release in plan.releases.values()]
-    for group in (group for group in plan.groups.values() if not group.source.is_remote):
-        releases += [(group, local[file]) for file in source_files(replace(group.source, exclude=()), local)]
+    for group in plan.groups.values():
+        if not group.source.is_remote:
+            files = source_files(replace(group.source, exclude=()), local_releases)
+            releases += [(group, local_releases[file]) for file in files]
     names = ApplicationNames(choice.existing.context)
     for group, release in releases:
         yield group.application_namespace or choice.argocd_namespace, names.of(group, release)
@@ -204,22 +210,26 @@ def _reads_publication(session: RenderSession, application: Application) -> bool
     )
 
 
-def _name_groups(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:
-    """Put Applications with the same target, project and settings in one directory. The largest gets the short name."""
+def _assign_group_directories(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> None:
+    """Give the drafts with the same target, Argo CD project and settings one directory, named after the project."""
     groups: dict[tuple[str, str, str], list[Draft]] = {}
     for outcome in outcomes:
         if outcome.draft and outcome.target:
-            key = (outcome.target.name, outcome.draft.application.spec.project)
-            groups.setdefault((*key, json.dumps(outcome.settings, sort_keys=True)), []).append(outcome.draft)
-    has_several = len({*session.declarations.targets, *(target for target, _, _ in groups)}) > 1
+            project = outcome.draft.application.spec.project
+            settings = json.dumps(outcome.settings, sort_keys=True)
+            groups.setdefault((outcome.target.name, project, settings), []).append(outcome.draft)
+    target_names = {*session.declarations.targets, *(target for target, _, _ in groups)}
     root = _groups_directory(session)
-    taken = set(session.declarations.groups)
-    taken |= {path[len(root) + 1 :].partition("/")[0] for path, _ in session.tree.under(root)}
-    for (target, project, _), drafts in sorted(groups.items(), key=lambda item: (-len(item[1]), item[0])):
-        name = resource_name(f"{target}-{project}" if has_several else project)
+    existing_entries = {path[len(root) + 1 :].partition("/")[0] for path, _ in session.tree.under(root)}
+    taken = {*session.declarations.groups, *existing_entries}
+    for key in sorted(groups, key=lambda key: (-len(groups[key]), key)):
+        target, project, _ = key
+        drafts = groups[key]
+        name = resource_name(f"{target}-{project}" if len(target_names) > 1 else project)
         if name in taken and len(drafts) == 1:
             name = resource_name(f"{name}-{drafts[0].name}")
-        taken.add(name := unique_name(name, taken))
+        name = unique_name(name, taken)
+        taken.add(name)
         for draft in drafts:
             draft.directory = f"{root}/{name}"
 
@@ -227,39 +237,50 @@ def _name_groups(session: RenderSession, outcomes: Sequence[ConversionOutcome]) 
 def _groups_directory(session: RenderSession) -> str:
     """Return a directory that is new or already has groups. Argo CD may be syncing any other."""
     tree = session.tree
-    files = [group.location.file for group in session.declarations.groups.values()]
-    candidates = (posixpath.join(tree.project_folder, name) for name in _DIRECTORIES)
-    usable = (
-        path for path in candidates if not any(tree.under(path)) or any(file.startswith(f"{path}/") for file in files)
-    )
-    return next(usable, posixpath.join(tree.project_folder, "nyl-releases"))
+    group_files = [group.location.file for group in session.declarations.groups.values()]
+    for name in _DIRECTORIES:
+        path = posixpath.join(tree.project_folder, name)
+        is_new = not any(tree.under(path))
+        if is_new or any(file.startswith(f"{path}/") for file in group_files):
+            return path
+    return posixpath.join(tree.project_folder, "nyl-releases")
 
 
-def _render(trial: TrialRendering, outcome: ConversionOutcome) -> None:
+def _render_and_review(trial: TrialRendering, outcome: ConversionOutcome) -> None:
+    """Render a draft, record its objects and namespaces, and add a review note for each problem."""
     draft = outcome.draft
     target = outcome.target
     if draft is None or target is None:
         return
     metadata = {"name": draft.name, "namespace": draft.application.namespace}
-    release = ReleaseDocument(draft.name, metadata["namespace"], {}, Location(draft.file, 1), 0, {"metadata": metadata})
+    release = ReleaseDocument(
+        draft.name,
+        metadata["namespace"],
+        inputs={},
+        location=Location(draft.file, 1),
+        index=0,
+        document={"metadata": metadata},
+    )
     files = {**draft.files, draft.file: release_text(draft, {}).encode()}
     try:
-        fresh = trial.render(release, files, target.existing.cluster if target.existing else None)
+        rendered = trial.render(release, files, target.existing.cluster if target.existing else None)
     except NylError as error:
         fix = f"run `nyl render {draft.file}` and follow its advice"
-        draft.reviews.append(ReviewNote(f"It does not render: {error.diagnostic.message}", fix, True))
+        draft.reviews.append(ReviewNote(f"It does not render: {error.diagnostic.message}", fix, disables=True))
         return
-    outcome.objects = [facts.identity for facts in fresh.release.files.values() if facts.identity]
+    outcome.objects = [file.identity for file in rendered.release.files.values() if file.identity]
     if any((item.group, item.kind) in (APPLICATION, APPLICATION_SET) for item in outcome.objects):
         outcome.skip(NotConvertible("It deploys Applications or ApplicationSets.", _PARENT_FIX))
     namespaces = {item.namespace for item in outcome.objects if not _is_cluster_scoped(item)}
     draft.namespaces = sorted(namespaces - {"", draft.application.namespace})
-    for warning in fresh.release.warnings:
+    for warning in rendered.release.warnings:
         if warning.code is Code.TREE_SECRET:
             draft.reviews.append(ReviewNote(warning.message, warning.fix))
-    if _FLOAT_AS_INTEGER in fresh.bodies:
+    if _FLOAT_AS_INTEGER in rendered.bodies:
         problem = "The chart formats a number as an integer, which Helm passes as a float."
-        draft.reviews.append(ReviewNote(problem, "apply `int` to the value in the chart, or patch the object", True))
+        draft.reviews.append(
+            ReviewNote(problem, "apply `int` to the value in the chart, or patch the object", disables=True)
+        )
 
 
 def _skip_invalid(
@@ -296,49 +317,52 @@ def _review_shared_objects(outcomes: Sequence[ConversionOutcome]) -> None:
         if draft is None or target is None or not draft.enabled:
             continue
         keys = [
-            (target.name, _in_cluster(item, draft.application.namespace))
+            (target.name, _with_effective_namespace(item, draft.application.namespace))
             for item in outcome.objects
             if not item.is_generated
         ]
-        if shared := [f"{key[1]} (also in {owners[key]})" for key in keys if key in owners]:
+        shared = [
+            f"{identity} (also in {owners[name, identity]})" for name, identity in keys if (name, identity) in owners
+        ]
+        if shared:
             problem = f"It shares objects with other Applications: {enumerated(shared, 3)}."
-            draft.reviews.append(ReviewNote(problem, "remove the objects from one of them", True))
+            draft.reviews.append(ReviewNote(problem, "remove the objects from one of them", disables=True))
         else:
             owners |= dict.fromkeys(keys, draft.name)
 
 
-def _in_cluster(identity: ObjectIdentity, default: str) -> ObjectIdentity:
+def _with_effective_namespace(identity: ObjectIdentity, default: str) -> ObjectIdentity:
     namespace = "" if _is_cluster_scoped(identity) else identity.namespace or default
     return ObjectIdentity(identity.group, identity.kind, namespace, identity.name)
 
 
-def _files(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> Iterator[tuple[str, bytes]]:
+def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]) -> Iterator[tuple[str, bytes]]:
+    """Yield the path and content of each group, Release, supporting file and new target."""
     groups: dict[str, list[ConversionOutcome]] = {}
     for outcome in outcomes:
         if outcome.draft is not None:
             groups.setdefault(outcome.draft.directory, []).append(outcome)
     projects = _ProjectDefinitions(session)
-    created: dict[str, list[Mapping[str, Any]]] = {}
+    new_resources: dict[str, list[Mapping[str, Any]]] = {}
     for directory, members in sorted(groups.items()):
         target = members[0].target
         drafts = [member.draft for member in members if member.draft]
         assert target is not None
         reference, definitions = projects.reference(drafts[0].application.spec.project)
-        known = [item for items in created.values() for item in items]
-        created.setdefault(target.name, []).extend(item for item in target.resources if item not in known)
+        declared = [item for items in new_resources.values() for item in items]
+        new_resources.setdefault(target.name, []).extend(item for item in target.resources if item not in declared)
         spec = group_spec({**reference, **members[0].settings}, drafts)
         group = resource("ApplicationGroup", posixpath.basename(directory), spec, target.labels)
-        text = documents_text(definitions) + "---\n" * bool(definitions) + group_text(group, drafts)
+        text = documents_text(definitions) + "---\n" if definitions else ""
+        text += group_text(group, drafts)
         yield f"{directory}/{OWN_FOLDER}.yaml", text.encode()
         for draft in drafts:
             yield draft.file, release_text(draft, spec).encode()
             yield from draft.files.items()
-    for name, resources in created.items():
+    for name, resources in new_resources.items():
         if resources:
-            yield (
-                posixpath.join(session.tree.project_folder, f"targets/{name}.yaml"),
-                documents_text(resources).encode(),
-            )
+            path = posixpath.join(session.tree.project_folder, f"targets/{name}.yaml")
+            yield path, documents_text(resources).encode()
 
 
 class _ProjectDefinitions:

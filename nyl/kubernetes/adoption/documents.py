@@ -15,7 +15,8 @@ from nyl.project.parsing.envelopes import has_template_tags
 from nyl.project.parsing.values import rendered_schema
 
 _CASCADE = finalizers(ApplicationDeletionPolicy.FOREGROUND)[0]
-_POLICIES = {_CASCADE: None, f"{_CASCADE}/foreground": None, f"{_CASCADE}/background": "Background"}
+_DELETION_POLICIES = {_CASCADE: None, f"{_CASCADE}/foreground": None, f"{_CASCADE}/background": "Background"}
+"""The `applicationDeletionPolicy` for each finalizer. None omits the field, whose default is `Foreground`."""
 _HOOK_FINALIZERS = ("pre-delete-finalizer.argocd.argoproj.io", "post-delete-finalizer.argocd.argoproj.io")
 _GENERATED_KEY = re.compile(
     r"argocd\.argoproj\.io/(tracking-id|installation-id|instance|refresh|hydrate|deletion-approved)"
@@ -36,10 +37,10 @@ def group_settings(application: Application, argocd_namespace: str) -> dict[str,
         fix = "compare it with `nyl schema ApplicationGroup`"
         raise NotConvertible("Its `syncPolicy` has an invalid or unsupported field.", fix)
     options = sorted(merged_options((), policy.get("syncOptions", [])))
-    deletion = next((_POLICIES[name] for name in metadata.finalizers if name in _POLICIES), "Orphan")
+    deletion_policies = (_DELETION_POLICIES[name] for name in metadata.finalizers if name in _DELETION_POLICIES)
     settings = {
         "applicationNamespace": metadata.namespace if metadata.namespace != argocd_namespace else None,
-        "applicationDeletionPolicy": deletion,
+        "applicationDeletionPolicy": next(deletion_policies, "Orphan"),
         "syncDefaults": SyncDefaults.ARGOCD.value,
         "syncPolicy": {key: value for key, value in {**policy, "syncOptions": options}.items() if value != []},
         # A generated Namespace would be a new object that Argo CD can prune. CreateNamespace=true still works.
@@ -55,9 +56,9 @@ def metadata_reviews(application: Application) -> Iterator[ReviewNote]:
         yield ReviewNote("It has no destination namespace, so the Release uses `default`.", "change it if necessary")
     if any(key.startswith("argocd-image-updater.argoproj.io/") for key in metadata.annotations):
         problem = "Argo CD Image Updater cannot change the images in a rendered tree."
-        yield ReviewNote(problem, "make the images Release inputs, and remove the annotations", True)
+        yield ReviewNote(problem, "make the images Release inputs, and remove the annotations", disables=True)
     for name in metadata.finalizers:
-        if name not in _POLICIES and not name.startswith(_HOOK_FINALIZERS):
+        if name not in _DELETION_POLICIES and not name.startswith(_HOOK_FINALIZERS):
             yield ReviewNote(f"The finalizer {name} is not kept.", "check whether its controller adds it again")
 
 
@@ -65,10 +66,11 @@ def group_spec(settings: Mapping[str, Any], drafts: Sequence[Draft]) -> dict[str
     """Complete a group's settings with the metadata that its Applications share and the overrides that they need."""
     spec = dict(settings)
     for field in ("labels", "annotations"):
-        first, *others = (_metadata(draft.application)[field] for draft in drafts)
-        if shared := {key: value for key, value in first.items() if all(item.get(key) == value for item in others)}:
+        first, *others = (_kept_metadata(draft.application)[field] for draft in drafts)
+        shared = {key: value for key, value in first.items() if all(item.get(key) == value for item in others)}
+        if shared:
             spec[field] = shared
-    overrides = [_override(draft.application, spec) for draft in drafts]
+    overrides = [_application_override(draft.application, spec) for draft in drafts]
     paths = {f"{part}.{field}" for override in overrides for part, fields in override.items() for field in fields}
     if paths:
         allowed = sorted(f"{path}.*" if path.startswith("metadata.") else path for path in paths)
@@ -85,11 +87,11 @@ def group_text(group: Mapping[str, Any], drafts: Sequence[Draft]) -> str:
 
 def release_text(draft: Draft, group: Mapping[str, Any]) -> str:
     """Write a Release's file. `group` is the spec of its group."""
-    override = _override(draft.application, group)
+    override = _application_override(draft.application, group)
     fields = {
         "includeRaw": draft.includes,
         "additionalNamespaces": draft.namespaces,
-        "argocd": override and {"applicationOverride": override},
+        "argocd": {"applicationOverride": override} if override else None,
     }
     metadata = {"name": draft.name, "namespace": draft.application.namespace}
     release: dict[str, Any] = {"apiVersion": "k8s.nyl/v1", "kind": "Release", "metadata": metadata}
@@ -100,24 +102,27 @@ def release_text(draft: Draft, group: Mapping[str, Any]) -> str:
 
 def documents_text(documents: Iterable[Mapping[str, Any]]) -> str:
     """Write compact YAML in which template tags are plain text."""
-    return "---\n".join("".join(f"{line}\n" for line in _lines(document, 0)) for document in documents)
+    return "---\n".join("".join(f"{line}\n" for line in _block_lines(document, 0)) for document in documents)
 
 
-def _metadata(application: Application) -> dict[str, dict[str, str]]:
-    labels, annotations = (
-        {key: value for key, value in values.items() if not _GENERATED_KEY.fullmatch(key)}
-        for values in (application.metadata.labels, application.metadata.annotations)
-    )
+def _kept_metadata(application: Application) -> dict[str, dict[str, str]]:
+    labels = _without_generated_keys(application.metadata.labels)
+    annotations = _without_generated_keys(application.metadata.annotations)
     annotations.pop(_GENERATE_PATHS, None)
     return {"labels": labels, "annotations": annotations}
 
 
-def _override(application: Application, group: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
-    metadata = {
-        field: own
-        for field, values in _metadata(application).items()
-        if (own := {key: value for key, value in values.items() if key not in group.get(field, ())})
-    }
+def _without_generated_keys(values: Mapping[str, str]) -> dict[str, str]:
+    return {key: value for key, value in values.items() if not _GENERATED_KEY.fullmatch(key)}
+
+
+def _application_override(application: Application, group: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the Application's `metadata` and `spec` fields that the spec of its `group` does not provide."""
+    metadata = {}
+    for field, values in _kept_metadata(application).items():
+        unshared = {key: value for key, value in values.items() if key not in group.get(field, ())}
+        if unshared:
+            metadata[field] = unshared
     fields = {
         "ignoreDifferences": application.spec.ignore_differences or None,
         "info": application.spec.info or None,
@@ -128,24 +133,28 @@ def _override(application: Application, group: Mapping[str, Any]) -> dict[str, d
     return {part: value for part, value in override.items() if value}
 
 
-def _lines(mapping: Mapping[str, Any], indent: int) -> Iterator[str]:
+def _block_lines(mapping: Mapping[str, Any], indent: int) -> Iterator[str]:
+    """Yield one line per key, and several for a collection that is too long or is the document's `spec`."""
     for key, value in mapping.items():
-        head = f"{' ' * indent}{_flow(key)}:"
-        flow = _flow(value)
-        is_short = len(head) + len(flow) < _WIDTH and (indent or key != "spec")
-        if is_short or not value or not isinstance(value, Mapping | list):
+        head = f"{' ' * indent}{_flow_style(key)}:"
+        flow = _flow_style(value)
+        is_document_spec = indent == 0 and key == "spec"
+        prefers_block = is_document_spec or len(head) + len(flow) >= _WIDTH
+        has_items = isinstance(value, Mapping | list) and bool(value)
+        if not (prefers_block and has_items):
             yield f"{head} {flow}"
         elif isinstance(value, Mapping):
-            yield from (head, *_lines(value, indent + 2))
+            yield from (head, *_block_lines(value, indent + 2))
         else:
-            yield from (head, *(f"{' ' * indent}- {_flow(item)}" for item in value))
+            yield from (head, *(f"{' ' * indent}- {_flow_style(item)}" for item in value))
 
 
-def _flow(value: Any) -> str:
+def _flow_style(value: Any) -> str:
+    """Return a value as YAML on one line, such as `{name: api, ports: [80]}`."""
     if isinstance(value, Mapping):
-        return "{" + ", ".join(f"{_flow(key)}: {_flow(item)}" for key, item in value.items()) + "}"
+        return "{" + ", ".join(f"{_flow_style(key)}: {_flow_style(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):
-        return f"[{', '.join(map(_flow, value))}]"
+        return f"[{', '.join(map(_flow_style, value))}]"
     text = write(value).strip()
     if not isinstance(value, str) or (text == value and _PLAIN.fullmatch(value)):
         return text

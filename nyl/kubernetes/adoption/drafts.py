@@ -76,8 +76,12 @@ class Draft:
     def free_path(self, name: str) -> str:
         """Return an unused path for a supporting file."""
         folder = f"{self.directory}/{self.name}"
-        paths = (posixpath.join(folder, str(number or ""), name) for number in range(len(self.files) + 1))
-        return next(path for path in paths if path not in self.files)
+        path = posixpath.join(folder, name)
+        number = 0
+        while path in self.files:
+            number += 1
+            path = posixpath.join(folder, str(number), name)
+        return path
 
     def add_file(self, name: str, content: bytes) -> str:
         """Add a supporting file, and return its path with a leading slash."""
@@ -94,16 +98,16 @@ class Draft:
         """Disable the Release if its source overrides the cluster's capabilities."""
         if kube_version or api_versions:
             problem = "It sets its own `kubeVersion` or `apiVersions`, but a Release uses those of its Cluster."
-            self.reviews.append(ReviewNote(problem, "check that the Cluster's `spec.kubernetes` fits", True))
+            self.reviews.append(ReviewNote(problem, "check that the Cluster's `spec.kubernetes` fits", disables=True))
 
     def substitute(self, text: str, source: DeclaredApplicationSource) -> str:
         """Expand Argo CD's build variables. As in Argo CD, `$$` is a dollar sign and unknown variables are empty."""
         metadata = self.application.metadata
         spec = self.application.spec
-        is_foreign = self.application.status.controller_namespace not in ("", metadata.namespace)
+        is_outside_argocd_namespace = self.application.status.controller_namespace not in ("", metadata.namespace)
         variables = {
             "$": "$",
-            "ARGOCD_APP_NAME": f"{metadata.namespace}_{self.name}" if is_foreign else self.name,
+            "ARGOCD_APP_NAME": f"{metadata.namespace}_{self.name}" if is_outside_argocd_namespace else self.name,
             "ARGOCD_APP_NAMESPACE": spec.destination.namespace,
             "ARGOCD_APP_PROJECT_NAME": spec.project,
             "ARGOCD_APP_SOURCE_REPO_URL": source.url,
@@ -112,7 +116,8 @@ class Draft:
         }
 
         def value(match: re.Match[str]) -> str:
-            name = match[2] or match[1]
+            braced_name, bare_name = match.groups()
+            name = bare_name or braced_name
             if name.startswith(("ARGOCD_APP_REVISION", "KUBE_")):
                 fix = "replace the variable with a value, and make that a Release input afterwards"
                 raise NotConvertible(f"It uses ${name}, which only Argo CD can set.", fix)

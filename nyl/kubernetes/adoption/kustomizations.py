@@ -6,7 +6,7 @@ example a second name prefix. nyl therefore compares both, and copies the edited
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -39,14 +39,15 @@ def add_kustomization(
     options = source.kustomize or KustomizeOptions()
     directory = repository_path("", source.path)
     draft.review_capabilities(options.kube_version, options.api_versions)
-    overrides = _edited({}, draft, source, checkout)
-    if checkout.url is not None and overrides:
+    overrides = _with_overrides({}, draft, source, checkout)
+    is_remote = checkout.url is not None
+    if is_remote and overrides:
         fix = "move the overrides to a kustomization in this repository that has the source as a remote base"
         raise NotConvertible("It overrides a kustomization in another repository or revision.", fix)
-    if checkout.url is not None:
+    if is_remote:
         path = f"{checkout.url}//{directory}?ref={source.target_revision}"
     elif overrides:
-        content = _equivalent(draft, source, checkout, access)
+        content = _equivalent_kustomization(draft, source, checkout, access)
         path = posixpath.dirname(draft.add_file(KUSTOMIZATION_FILES[0], content))
     else:
         path = f"/{directory}"
@@ -60,37 +61,49 @@ def is_kustomize_build(command: str) -> bool:
 
 def plugin_command(name: str, files: Mapping[str, bytes]) -> str | None:
     """Return a plugin's commands from its manifest or the argo-cd chart's values, if all definitions agree."""
-    documents = (_parse(data) for data in files.values() if name.encode() in data and b"generate" in data)
-    commands = {
-        " ".join(strings_in([step.get(key) for step in steps if isinstance(step, dict) for key in ("command", "args")]))
-        for document in documents
-        for definition in _definitions(name, document)
-        if (steps := (definition.get("init"), definition["generate"]))
-    }
+    commands: set[str] = set()
+    for data in files.values():
+        if name.encode() in data and b"generate" in data:
+            commands.update(map(_command_text, _plugin_definitions(name, _documents_if_valid(data))))
     return commands.pop() if len(commands) == 1 else None
 
 
-def _parse(data: bytes) -> list[Any]:
+def _command_text(definition: Mapping[str, Any]) -> str:
+    words = []
+    for step in (definition.get("init"), definition["generate"]):
+        if isinstance(step, dict):
+            words += [step.get("command"), step.get("args")]
+    return " ".join(strings_in(words))
+
+
+def _documents_if_valid(data: bytes) -> list[Any]:
     try:
         return read_values(data, "")
     except NylError:
         return []
 
 
-def _definitions(name: str, value: Any) -> Iterator[dict[str, Any]]:
+def _plugin_definitions(name: str, value: Any) -> Iterator[dict[str, Any]]:
+    """Search YAML data at any depth for a plugin's definitions, which are mappings with a `generate` key."""
+    children: Iterable[Any] = ()
     if isinstance(value, str) and name in value and "generate:" in value and "\n" in value:
-        yield from _definitions(name, [item for item in _parse(value.encode()) if not isinstance(item, str)])
-    if isinstance(value, dict):
+        children = [item for item in _documents_if_valid(value.encode()) if not isinstance(item, str)]
+    elif isinstance(value, list):
+        children = value
+    elif isinstance(value, dict):
+        candidates = [value.get(name)]  # The argo-cd chart's values have each plugin under its name.
         metadata = value.get("metadata")
-        is_named = isinstance(metadata, dict) and metadata.get("name") == name
-        for definition in (value.get(name), value.get("spec") if is_named else None):
-            if isinstance(definition, dict) and "generate" in definition:
-                yield definition
-    for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
-        yield from _definitions(name, item)
+        if isinstance(metadata, dict) and metadata.get("name") == name:
+            candidates.append(value.get("spec"))  # This is the plugin's manifest.
+        yield from (item for item in candidates if isinstance(item, dict) and "generate" in item)
+        children = value.values()
+    for child in children:
+        yield from _plugin_definitions(name, child)
 
 
-def _equivalent(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess) -> bytes:
+def _equivalent_kustomization(
+    draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess
+) -> bytes:
     """Return a kustomization for the Release's directory that builds the same objects as Argo CD."""
     directory = repository_path("", source.path)
     new_file = draft.free_path(KUSTOMIZATION_FILES[0])
@@ -99,14 +112,15 @@ def _equivalent(draft: Draft, source: DeclaredApplicationSource, checkout: Check
     if file is None:
         raise NotConvertible(f"/{directory} has no kustomization.yaml.", "correct `spec.source.path`")
     original = read_mapping(checkout.read(file) or b"", file)
-    edited = _edited(original, draft, source, checkout)
+    edited = _with_overrides(original, draft, source, checkout)
     expected = access.build(directory, {file: write(edited).encode()})
-    folder = posixpath.dirname(new_file)
-    base = posixpath.relpath(f"/{directory}", f"/{folder}")
-    for candidate in (_edited({"resources": ["."]}, draft, source, checkout), edited):
+    new_directory = posixpath.dirname(new_file)
+    base = posixpath.relpath(f"/{directory}", f"/{new_directory}")
+    overlay = _with_overrides({"resources": ["."]}, draft, source, checkout)  # `_relocated` turns "." into `base`.
+    for candidate in (overlay, edited):
         content = write(_relocated(candidate, "", base, directory, checkout)).encode()
-        with suppress(NylError):
-            if access.build(folder, {new_file: content}) == expected:
+        with suppress(NylError):  # A candidate that does not build is not equivalent.
+            if access.build(new_directory, {new_file: content}) == expected:
                 return content
     fix = f"move the settings of `spec.source.kustomize` to {file}"
     raise NotConvertible("Its Kustomize overrides give another result outside the source directory.", fix)
@@ -120,7 +134,7 @@ def _relocated(value: Any, field: str, base: str, directory: str, checkout: Chec
         return [_relocated(item, field, base, directory, checkout) for item in value]
     if not isinstance(value, str) or not _PATH_FIELDS.fullmatch(field):
         return value
-    key, separator, path = value.rpartition("=")
+    key, separator, path = value.rpartition("=")  # A generator's `files` can have the form `key=path`.
     if path.startswith("/") or not _exists(checkout, directory, path):
         return value
     return key + separator + posixpath.normpath(posixpath.join(base, path))
@@ -131,10 +145,10 @@ def _exists(checkout: Checkout, directory: str, relative: str) -> bool:
     return checkout.tree.entry(path) is not None or any(checkout.tree.under(path))
 
 
-def _edited(
+def _with_overrides(
     original: Mapping[str, Any], draft: Draft, source: DeclaredApplicationSource, checkout: Checkout
 ) -> dict[str, Any]:
-    """Apply the source's overrides as `kustomize edit` does."""
+    """Return the `original` kustomization with the source's overrides, applied as `kustomize edit` does."""
     options = source.kustomize or KustomizeOptions()
     directory = repository_path("", source.path)
     labels = {key: draft.substitute(value, source) for key, value in options.common_labels.items()}
@@ -142,27 +156,27 @@ def _edited(
         key: draft.substitute(value, source) if options.common_annotations_envsubst else value
         for key, value in options.common_annotations.items()
     }
-    components = [
-        path
-        for path in options.components
-        if path not in _listed(original, "components")
-        and (not options.ignore_missing_components or _exists(checkout, directory, path))
-    ]
-    label_entry = {"pairs": labels, "includeTemplates": options.label_include_templates}
+    components = [path for path in options.components if path not in _listed(original, "components")]
+    if options.ignore_missing_components:
+        components = [path for path in components if _exists(checkout, directory, path)]
     changes: dict[str, Any] = {
         "namePrefix": options.name_prefix,
         "nameSuffix": options.name_suffix,
         "namespace": options.namespace,
         "images": _images(original, [draft.substitute(image, source) for image in options.images]),
         "replicas": _replicas(original, options),
-        "commonAnnotations": annotations and {**(original.get("commonAnnotations") or {}), **annotations},
-        "patches": options.patches and [*_listed(original, "patches"), *options.patches],
-        "components": components and [*_listed(original, "components"), *components],
     }
-    if options.label_without_selector:
-        changes["labels"] = labels and [*_listed(original, "labels"), label_entry]
-    else:
-        changes["commonLabels"] = labels and {**(original.get("commonLabels") or {}), **labels}
+    if annotations:
+        changes["commonAnnotations"] = {**(original.get("commonAnnotations") or {}), **annotations}
+    if options.patches:
+        changes["patches"] = [*_listed(original, "patches"), *options.patches]
+    if components:
+        changes["components"] = [*_listed(original, "components"), *components]
+    if labels and options.label_without_selector:
+        label_entry = {"pairs": labels, "includeTemplates": options.label_include_templates}
+        changes["labels"] = [*_listed(original, "labels"), label_entry]
+    elif labels:
+        changes["commonLabels"] = {**(original.get("commonLabels") or {}), **labels}
     return {**original, **{key: value for key, value in changes.items() if value}}
 
 
@@ -189,8 +203,13 @@ def _images(original: Mapping[str, Any], images: list[str]) -> list[dict[str, An
     entries = _by_name(original, "images")
     for image in images:
         name, new_name, tag, digest = _IMAGE.findall(image)[0]
-        parts = {"newName": name and new_name, "newTag": tag, "digest": digest}
-        previous = entries.get(name or new_name, {})
-        kept = {key: previous.get(key) if part == "*" else part for key, part in parts.items()}
-        entries[name or new_name] = {"name": name or new_name, **{key: part for key, part in kept.items() if part}}
+        if not name:  # `api:v2` selects the image `api`, and does not rename it.
+            name, new_name = new_name, ""
+        previous = entries.get(name, {})
+        entry = {"name": name}
+        for key, part in (("newName", new_name), ("newTag", tag), ("digest", digest)):
+            value = previous.get(key) if part == "*" else part  # `api=*:v2` keeps the previous `newName`.
+            if value:
+                entry[key] = value
+        entries[name] = entry
     return [entries[name] for name in sorted(entries)] if images else []

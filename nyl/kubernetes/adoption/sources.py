@@ -45,12 +45,13 @@ def add_sources(draft: Draft, access: SourceAccess) -> None:
 
 def selects(options: DirectoryOptions, path: str) -> bool:
     """Check whether a directory source reads a file, whose path is relative to the directory."""
-    return (
-        path.endswith((*SUFFIXES, ".jsonnet"))
-        and (options.recurse or "/" not in path)
-        and not (options.exclude and _matches(options.exclude, path))
-        and (not options.include or _matches(options.include, path))
-    )
+    if not path.endswith((*SUFFIXES, ".jsonnet")):
+        return False
+    if "/" in path and not options.recurse:
+        return False
+    if options.exclude and _matches(options.exclude, path):
+        return False
+    return not options.include or _matches(options.include, path)
 
 
 def _add_git_source(draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess) -> None:
@@ -62,24 +63,27 @@ def _add_git_source(draft: Draft, source: DeclaredApplicationSource, checkout: C
     if len(declared) > 1:
         raise NotConvertible("A source has several types.", "keep one of `helm`, `kustomize`, `directory`, `plugin`")
 
-    def has(*names: str) -> bool:
+    def is_detected_by(*names: str) -> bool:
+        """A source that declares no type gets it from the files in its directory."""
         return not declared and any(checkout.tree.entry(posixpath.join(directory, name)) for name in names)
 
-    if source.plugin is not None or "Plugin" in (status.source_types or (status.source_type,)):
-        _check_plugin(source.plugin or {}, access)
+    types_reported_by_argocd = status.source_types or (status.source_type,)
+    if source.plugin is not None or "Plugin" in types_reported_by_argocd:
+        _require_kustomize_plugin(source.plugin or {}, access)
         add_kustomization(draft, source, checkout, access)
-    elif source.kustomize is not None or has(*KUSTOMIZATION_FILES):
+    elif source.kustomize is not None or is_detected_by(*KUSTOMIZATION_FILES):
         add_kustomization(draft, source, checkout, access)
-    elif source.helm is not None or has("Chart.yaml"):
+    elif source.helm is not None or is_detected_by("Chart.yaml"):
         add_chart(draft, source, checkout, access)
-    elif checkout.url is None:
+    elif checkout.url is None:  # The source is the project's own working tree.
         _add_directory(draft, directory, source.directory or DirectoryOptions(), checkout)
     else:
         fix = "copy the manifests into this repository, or write a Release with a RemoteManifest for each file"
         raise NotConvertible(f"It deploys plain manifests from {source.url} at {source.target_revision}.", fix)
 
 
-def _check_plugin(plugin: Mapping[str, Any], access: SourceAccess) -> None:
+def _require_kustomize_plugin(plugin: Mapping[str, Any], access: SourceAccess) -> None:
+    """Raise NotConvertible unless the plugin only runs `kustomize build`."""
     name = str(plugin.get("name") or "")
     command = access.plugin_command(name) if name else None
     if command is None or not is_kustomize_build(command):
@@ -95,20 +99,19 @@ def _with_override_files(
     for suffix in ("", f"-{metadata.name}", f"-{metadata.namespace}_{metadata.name}"):
         file = posixpath.join(repository_path("", source.path), f".argocd-source{suffix}.yaml")
         if (content := checkout.read(file)) is not None:
-            merged = parse_fields(
-                _merge(msgspec.to_builtins(merged), read_mapping(content, file)), DeclaredApplicationSource
-            )
+            patched = _merge_patch(msgspec.to_builtins(merged), read_mapping(content, file))
+            merged = parse_fields(patched, DeclaredApplicationSource)
             problem = f"The overrides in {file} were copied, and nyl does not read that file."
             draft.reviews.append(ReviewNote(problem, "edit the Release from now on"))
     return replace(merged, url=source.url, path=source.path, chart="", target_revision=source.target_revision)
 
 
-def _merge(value: Any, patch: Any) -> Any:
-    """Apply a JSON merge patch."""
+def _merge_patch(value: Any, patch: Any) -> Any:
+    """Apply a JSON merge patch, in which a null removes a key."""
     if not isinstance(patch, dict):
         return patch
     base = value if isinstance(value, dict) else {}
-    merged = {**base, **{key: _merge(base.get(key), item) for key, item in patch.items()}}
+    merged = {**base, **{key: _merge_patch(base.get(key), item) for key, item in patch.items()}}
     return {key: item for key, item in merged.items() if patch.get(key, True) is not None}
 
 
@@ -116,13 +119,14 @@ def _add_directory(draft: Draft, directory: str, options: DirectoryOptions, chec
     """Include the manifests by glob, or by name if a glob would match other files."""
     prefix = f"{directory}/" if directory else ""
     entries = {path: entry for path, entry in checkout.tree.under(directory) if selects(options, path[len(prefix) :])}
-    if unsupported := [path for path, entry in entries.items() if path.endswith(".jsonnet") or not entry.is_regular]:
+    unsupported = [path for path, entry in entries.items() if path.endswith(".jsonnet") or not entry.is_regular]
+    if unsupported:
         raise NotConvertible(f"It reads Jsonnet files or symlinks: {enumerated(unsupported, 3)}.")
-    files = {path for path, data in checkout.tree.read_many(entries).items() if _is_manifest(path, data)}
+    files = {path for path, data in checkout.tree.read_many(entries).items() if _is_read_by_argocd(path, data)}
     if not files:
         raise NotConvertible(f"/{directory} contains no manifests.", "correct the source path")
     matcher = IncludeGlobs(checkout.tree, draft.file)
-    stem = f"/{prefix}{'**/' * options.recurse}*"
+    stem = f"/{prefix}**/*" if options.recurse else f"/{prefix}*"
     globs = [stem + suffix for suffix in SUFFIXES if any(path.endswith(suffix) for path in files)]
     contains_release = options.recurse and draft.file.startswith(prefix)
     if contains_release or files != {path for glob in globs for path in matcher.files(glob)}:
@@ -132,8 +136,8 @@ def _add_directory(draft: Draft, directory: str, options: DirectoryOptions, chec
     draft.includes += globs
 
 
-def _is_manifest(path: str, data: bytes) -> bool:
-    """Argo CD ignores marked files, and invalid ones that do not look like manifests."""
+def _is_read_by_argocd(path: str, data: bytes) -> bool:
+    """Return False for a file with the skip marker, and for an invalid file that does not look like a manifest."""
     if _SKIP_MARKER in data:
         return False
     try:
@@ -144,12 +148,13 @@ def _is_manifest(path: str, data: bytes) -> bool:
 
 
 def _matches(glob: str, path: str) -> bool:
-    return any(fnmatchcase(path, pattern) for pattern in _alternatives(glob))
+    return any(fnmatchcase(path, pattern) for pattern in _expand_braces(glob))
 
 
-def _alternatives(glob: str) -> Iterator[str]:
+def _expand_braces(glob: str) -> Iterator[str]:
+    """Expand `*.{yaml,yml}` to `*.yaml` and `*.yml`."""
     if (match := _BRACES.search(glob)) is None:
         yield glob
         return
     for part in match[1].split(","):
-        yield from _alternatives(glob[: match.start()] + part + glob[match.end() :])
+        yield from _expand_braces(glob[: match.start()] + part + glob[match.end() :])

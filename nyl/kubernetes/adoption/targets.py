@@ -46,25 +46,18 @@ def choose_targets(
 ) -> dict[Destination, TargetChoice]:
     """Choose a target for each cluster. `name` comes from `--target`; `repository` is set if there is no remote."""
     clusters = sorted({cluster_of(application) for application in applications}, key=repr)
-    homes = Counter(item.status.controller_namespace or item.metadata.namespace for item in applications)
-    namespace = _DEFAULT_NAMESPACE if homes.keys() & {_DEFAULT_NAMESPACE, ""} else homes.most_common(1)[0][0]
+    namespace = _argocd_namespace(applications)
     existing = [effective_target(declarations, target) for _, target in sorted(declarations.targets.items())]
-    names: dict[Destination, str] = {}
-    for cluster in dict.fromkeys((*clusters, _IN_CLUSTER)):
-        label = resource_name(_IN_CLUSTER_NAME if cluster == _IN_CLUSTER else cluster.name or cluster.server or "")
-        if name is not None:
-            label = name if clusters == [cluster] else resource_name(f"{name}-{label}")
-        taken = () if name is not None else (*declarations.clusters, *declarations.targets)
-        names[cluster] = unique_name(label, {*taken, *names.values()})
-    builder = _NewTargets(declarations, names, namespace, repository, clusters != [_IN_CLUSTER])
+    names = _names_by_cluster(clusters, declarations, name)
+    new_targets = _NewTargets(declarations, names, namespace, repository, has_remote_clusters=clusters != [_IN_CLUSTER])
     choices = {}
     for cluster in clusters:
         if name is None:
             matches = [target for target in existing if _canonical(target.cluster.destination) == cluster]
         else:
             matches = [target for target in existing if target.name == names[cluster]]
-        choice = _reuse(matches, cluster) if matches else builder.target(cluster)
-        choices[cluster] = _checked(choice, existing)
+        choice = _existing_target(matches, cluster) if matches else new_targets.target(cluster)
+        choices[cluster] = _reject_if_others_change(choice, existing)
     return choices
 
 
@@ -85,12 +78,35 @@ def resource(kind: str, name: str, spec: Mapping[str, Any], labels: Mapping[str,
     return {"apiVersion": KUBERNETES, "kind": kind, "metadata": metadata, "spec": spec}
 
 
+def _argocd_namespace(applications: Sequence[Application]) -> str:
+    """Guess where Argo CD runs: in `argocd` if any Application has that namespace or none, else in the most common."""
+    counts = Counter(item.status.controller_namespace or item.metadata.namespace for item in applications)
+    if _DEFAULT_NAMESPACE in counts or "" in counts:
+        return _DEFAULT_NAMESPACE
+    [(namespace, _)] = counts.most_common(1)
+    return namespace
+
+
+def _names_by_cluster(
+    clusters: list[Destination], declarations: Declarations, requested: str | None
+) -> dict[Destination, str]:
+    """Name each cluster's target and Cluster. With several clusters, `--target eu` gives names such as `eu-prod`."""
+    declared = (*declarations.clusters, *declarations.targets) if requested is None else ()
+    names: dict[Destination, str] = {}
+    for cluster in dict.fromkeys((*clusters, _IN_CLUSTER)):
+        name = _IN_CLUSTER_NAME if cluster == _IN_CLUSTER else resource_name(cluster.name or cluster.server or "")
+        if requested is not None:
+            name = requested if clusters == [cluster] else resource_name(f"{requested}-{name}")
+        names[cluster] = unique_name(name, {*declared, *names.values()})
+    return names
+
+
 def _canonical(cluster: Destination) -> Destination:
     server = cluster.server and cluster.server.rstrip("/")
     return _IN_CLUSTER if cluster.name == _IN_CLUSTER_NAME or server == _IN_CLUSTER.server else cluster
 
 
-def _reuse(matches: Sequence[EffectiveTarget], cluster: Destination) -> TargetChoice:
+def _existing_target(matches: Sequence[EffectiveTarget], cluster: Destination) -> TargetChoice:
     target = matches[0]
     problem = None
     if len(matches) > 1:
@@ -102,11 +118,15 @@ def _reuse(matches: Sequence[EffectiveTarget], cluster: Destination) -> TargetCh
     return TargetChoice(target.name, target.target.match_labels, target.argocd.namespace, existing, (), problem)
 
 
-def _checked(choice: TargetChoice, existing: Sequence[EffectiveTarget]) -> TargetChoice:
-    """Add a problem if the new groups or ArgoCDInstance would change another target."""
+def _reject_if_others_change(choice: TargetChoice, existing: Sequence[EffectiveTarget]) -> TargetChoice:
+    """Return the choice with a problem if its new groups or ArgoCDInstance would change another target."""
+    if choice.problem:
+        return choice
     adds_instance = any(item["kind"] == "ArgoCDInstance" for item in choice.resources)
-    for other in (target.target for target in existing if target.name != choice.name and not choice.problem):
-        if other.match_labels.items() <= choice.labels.items():
+    other_targets = [target.target for target in existing if target.name != choice.name]
+    for other in other_targets:
+        selects_new_groups = other.match_labels.items() <= choice.labels.items()
+        if selects_new_groups:
             reason = f"The target {other.name} would deploy it too, because it selects the same groups."
             fix = f"give {other.name} an `applicationGroupSelector` that only its own groups match"
         elif adds_instance and other.argocd is None:
@@ -129,17 +149,14 @@ class _NewTargets(Struct, frozen=True):
         name = self.names[cluster]
         problem = None
         labels = {"target": name}
-        resources = self._cluster(cluster)
+        resources = self._missing_cluster(cluster)
         declared = self.declarations.clusters.get(name)
         if declared is not None and _canonical(declared.destination) != cluster:
             problem = NotConvertible(f"The Cluster {name} has another destination.", "pass a new name to --target")
         spec: dict[str, Any] = {"applicationGroupSelector": {"matchLabels": labels}}
-        if (
-            self.has_remote_clusters
-            or self.argocd_namespace != _DEFAULT_NAMESPACE
-            or self.declarations.argocd_instances
-        ):
-            instance, missing = self._instance(is_remote=cluster != _IN_CLUSTER)
+        is_default_installation = not self.has_remote_clusters and self.argocd_namespace == _DEFAULT_NAMESPACE
+        if self.declarations.argocd_instances or not is_default_installation:
+            instance, missing = self._argocd_instance(is_remote=cluster != _IN_CLUSTER)
             spec["argocdRef"] = {"name": instance}
             resources += [item for item in missing if item not in resources]
         spec["publication"] = {"revision": f"deploy/{name}"}
@@ -148,23 +165,23 @@ class _NewTargets(Struct, frozen=True):
         resources.append(resource("DeploymentTarget", name, spec))
         return TargetChoice(name, labels, self.argocd_namespace, None, tuple(resources), problem)
 
-    def _cluster(self, cluster: Destination) -> list[dict[str, Any]]:
+    def _missing_cluster(self, cluster: Destination) -> list[dict[str, Any]]:
         name = self.names[cluster]
         is_declared = name in self.declarations.clusters
         return [] if is_declared else [resource("Cluster", name, {"destination": destination(cluster)})]
 
-    def _instance(self, *, is_remote: bool) -> tuple[str, list[dict[str, Any]]]:
-        """Return an instance's name and its missing resources. Without `clusterRef`, each cluster runs its own."""
+    def _argocd_instance(self, *, is_remote: bool) -> tuple[str, list[dict[str, Any]]]:
+        """Return the name of the ArgoCDInstance for a target, and the resources to create for it."""
         instances = self.declarations.argocd_instances
         clusters = self.declarations.clusters
         for instance in instances.values():
             host = clusters.get(instance.cluster or "")
-            fits = _canonical(host.destination) == _IN_CLUSTER if host else not is_remote
-            if fits and instance.namespace == self.argocd_namespace:
+            runs_in_cluster = _canonical(host.destination) == _IN_CLUSTER if host else not is_remote
+            if runs_in_cluster and instance.namespace == self.argocd_namespace:
                 return instance.name, []
         name = unique_name("argocd", instances)
         spec = {"namespace": self.argocd_namespace}
         if not self.has_remote_clusters:
             return name, [resource("ArgoCDInstance", name, spec)]
         hosted = {**spec, "clusterRef": {"name": self.names[_IN_CLUSTER]}}
-        return name, [*self._cluster(_IN_CLUSTER), resource("ArgoCDInstance", name, hosted)]
+        return name, [*self._missing_cluster(_IN_CLUSTER), resource("ArgoCDInstance", name, hosted)]

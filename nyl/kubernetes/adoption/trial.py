@@ -84,16 +84,17 @@ class TrialRendering(Struct, frozen=True, dict=True):
         if any(_comparable(source.url) == remote for source in sources):
             return None
         if self.remote_url and not is_local(self.remote_url):
-            sources = [
-                item for item in sources if posixpath.basename(_comparable(item.url)) == posixpath.basename(remote)
-            ]
-        found = [source.url for source in sources if self._has_files(source)]
-        return max(found, key=found.count, default=None)
+            repository_name = posixpath.basename(remote)
+            sources = [item for item in sources if posixpath.basename(_comparable(item.url)) == repository_name]
+        urls = [source.url for source in sources if self._has_files(source)]
+        return max(urls, key=urls.count, default=None)
 
     @property
     def access(self) -> SourceAccess:
         """The effects for `add_sources`."""
-        return SourceAccess(self._checkout, self._build, lambda name: plugin_command(name, self._yaml_files))
+        return SourceAccess(
+            self._checkout, self._build_kustomization, lambda name: plugin_command(name, self._yaml_files)
+        )
 
     def is_own(self, url: str) -> bool:
         """Check whether a URL refers to the project's repository."""
@@ -112,8 +113,8 @@ class TrialRendering(Struct, frozen=True, dict=True):
             api_versions=cluster.api_versions if cluster else (),
             is_scoped=False,
         )
-        ((_, fresh),) = render_releases(self.session, [job], {})
-        return fresh
+        ((_, rendered),) = render_releases(self.session, [job], {})
+        return rendered
 
     @cached_property
     def _yaml_files(self) -> dict[str, bytes]:
@@ -124,23 +125,28 @@ class TrialRendering(Struct, frozen=True, dict=True):
         """The revisions that the working tree stands for: the default branch and the current one."""
         repository = self.session.repository
         remote = f"refs/remotes/{remote_name(repository)}/"
-        current, default = (
-            repository.git("symbolic-ref", "-q", ref).stdout.decode(errors="replace").strip().removeprefix(prefix)
-            for ref, prefix in (("HEAD", "refs/heads/"), (f"{remote}HEAD", remote))
-        )
-        # A copy can have another name for the default branch.
-        usual = (name for name in ("main", "master") if not default or repository.resolve(remote + name) is None)
-        return {"", "HEAD", current, default, *usual}
+        current = self._symbolic_ref("HEAD").removeprefix("refs/heads/")
+        default = self._symbolic_ref(f"{remote}HEAD").removeprefix(remote)
+        revisions = {"", "HEAD", current, default}
+        for name in ("main", "master"):
+            if not default or repository.resolve(remote + name) is None:
+                revisions.add(name)
+        return revisions
+
+    def _symbolic_ref(self, ref: str) -> str:
+        """Return the ref to which `ref` points, or "" if it is not a symbolic ref."""
+        return self.session.repository.git("symbolic-ref", "-q", ref).stdout.decode(errors="replace").strip()
 
     def _has_files(self, source: DeclaredApplicationSource) -> bool:
         """Check whether this repository has a source's directory, or the values files that refer to it."""
-        helm = (item.helm for application in self.applications for item in application.sources if item.helm)
-        prefix = f"${source.ref}/"
+        prefix = f"${source.ref}/"  # `$values/prod.yaml` is read from the source that has `ref: values`.
+        helm_options = (item.helm for application in self.applications for item in application.sources if item.helm)
+        for options in helm_options:
+            for file in options.value_files:
+                if file.startswith(prefix) and self.session.tree.entry(file.removeprefix(prefix)):
+                    return True
         directory = posixpath.normpath(source.path).strip("/")
-        files = (
-            file.removeprefix(prefix) for options in helm for file in options.value_files if file.startswith(prefix)
-        )
-        return any(map(self.session.tree.entry, files)) or any(self.session.tree.under(directory))
+        return any(self.session.tree.under(directory))
 
     def _checkout(self, source: DeclaredApplicationSource) -> Checkout:
         url = source.url
@@ -149,7 +155,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
             return Checkout(self.session.tree)
         fix = "pin `targetRevision` to a tag or full commit ID, or run `nyl discover` in a clone of that branch"
         unpinned = f"It follows {revision or 'HEAD'} of {url}, which is not checked out here."
-        if revision in ("", "HEAD", "main", "master"):
+        if revision in ("", "HEAD", "main", "master"):  # Treated as branches without querying the remote.
             raise NotConvertible(unpinned, fix)
         git = self.session.git_files
         title = f"the source {url}"
@@ -161,17 +167,20 @@ class TrialRendering(Struct, frozen=True, dict=True):
             raise
         return Checkout(git.tree(url, commit, title), url)
 
-    def _build(self, directory: str, files: Mapping[str, bytes]) -> dict[str, Any]:
+    def _build_kustomization(self, directory: str, files: Mapping[str, bytes]) -> dict[str, Any]:
+        """Render a temporary Release that only builds `directory`, and return the objects by their output path."""
         metadata = {"name": "overrides"}
         file = "overrides.nyl.yaml"
         release = {"apiVersion": "k8s.nyl/v1", "kind": "Release", "metadata": metadata}
         text = documents_text([release, {**release, "kind": "Kustomize", "spec": {"path": f"/{directory}"}}])
-        document = ReleaseDocument(metadata["name"], None, {}, Location(file, 1), 0, release)
-        fresh = self.render(document, {**files, file: text.encode()}, None)
+        document = ReleaseDocument(
+            metadata["name"], namespace=None, inputs={}, location=Location(file, 1), index=0, document=release
+        )
+        rendered = self.render(document, {**files, file: text.encode()}, None)
         objects = {}
-        offset = 0
-        for path, size in zip(fresh.release.files, fresh.release.sizes, strict=True):
-            objects[path] = read_manifests(fresh.bodies[offset : offset + size].decode(), path)[0].value
+        offset = 0  # `bodies` is the concatenated content of the rendered files, each of which has one object.
+        for path, size in zip(rendered.release.files, rendered.release.sizes, strict=True):
+            objects[path] = read_manifests(rendered.bodies[offset : offset + size].decode(), path)[0].value
             offset += size
         return objects
 

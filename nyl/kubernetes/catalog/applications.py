@@ -47,13 +47,13 @@ _IGNORED_GENERATIONS = {
 }
 """A dry run increments these for any difference, even one that the user's `ignoreDifferences` covers."""
 _FINALIZER = "resources-finalizer.argocd.argoproj.io"
-_POLICIES = {ResourcePolicy.CONFIRM: "confirm", ResourcePolicy.RETAIN: "false"}
+_POLICY_OPTION_VALUES = {ResourcePolicy.CONFIRM: "confirm", ResourcePolicy.RETAIN: "false"}
 _FINALIZERS = {
     ApplicationDeletionPolicy.FOREGROUND: [_FINALIZER],
     ApplicationDeletionPolicy.BACKGROUND: [f"{_FINALIZER}/background"],
     ApplicationDeletionPolicy.ORPHAN: [],
 }
-_NAMESPACES = {"group": "", "kind": "Namespace"}
+_NAMESPACE_KIND = {"group": "", "kind": "Namespace"}
 _NAME = re.compile(r"(?=.{1,253}\Z)[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*")
 _AUTOMATED = {"automated": {"prune": True, "selfHeal": True}}
 
@@ -90,7 +90,7 @@ def application(
     """Build the Application that syncs a Release's directory to `namespace`, before any override."""
     folder = release_folder(group.output_path, release.name)
     origin = f"Release {group.name}/{release.name}"
-    metadata, spec = _group_fields(context, group, name, folder, namespace)
+    metadata, spec = _metadata_and_spec(context, group, name, folder, namespace)
     return synthesized("Application", metadata, spec, origin, release.location)
 
 
@@ -98,7 +98,7 @@ def namespace_application(context: CatalogContext, group: ApplicationGroup, name
     """Build a `Dedicated` Namespace's Application with the group's policies. Raises NYL-RESOURCE-INVALID."""
     subject = f"the Application of Namespace {namespace}"
     name = checked_name(f"{context.target.name}-namespace-{namespace}", subject, group.location)
-    metadata, spec = _group_fields(context, group, name, dedicated_folder(namespace), namespace)
+    metadata, spec = _metadata_and_spec(context, group, name, dedicated_folder(namespace), namespace)
     return synthesized("Application", metadata, spec, f"Namespace {namespace}", group.location)
 
 
@@ -140,14 +140,16 @@ def app_project(context: CatalogContext, group: ApplicationGroup) -> Manifest | 
 
     Raises NYL-RESOURCE-INVALID if a template allows no namespace or a definition does not match the instance.
     """
-    if context.target.copy_of:  # An administrator creates the previews' project.
+    if context.target.copy_of:  # The target is a preview's copy. An administrator creates the previews' AppProject.
         return None
     if group.project_template is not None:
-        return _from_template(context, group, group.project_template)
+        return _project_from_template(context, group, group.project_template)
     if group.project_ref is None:
         return None
     definition = _definition(context, group)
-    return _from_definition(context, definition) if definition.management is ProjectManagement.RENDERED else None
+    return (
+        _project_from_definition(context, definition) if definition.management is ProjectManagement.RENDERED else None
+    )
 
 
 def destination(cluster: Destination) -> dict[str, str]:
@@ -179,8 +181,8 @@ def unique_objects(manifests: Iterable[Manifest]) -> tuple[list[Manifest], list[
 
 def merged_options(options: Iterable[str], others: Iterable[str]) -> list[str]:
     """Merge options in order. `others` replace options with the same key."""
-    by_key = {_key(option): option for option in options}
-    by_key |= {_key(option): option for option in others}
+    by_key = {_option_name(option): option for option in options}
+    by_key |= {_option_name(option): option for option in others}
     return list(by_key.values())
 
 
@@ -191,7 +193,11 @@ def finalizers(policy: ApplicationDeletionPolicy) -> list[str]:
 
 def policy_options(**policies: ResourcePolicy) -> list[str]:
     """Convert policies, such as `Prune=ResourcePolicy.CONFIRM`, to sync options."""
-    return [f"{name}={_POLICIES[policy]}" for name, policy in policies.items() if policy in _POLICIES]
+    return [
+        f"{name}={_POLICY_OPTION_VALUES[policy]}"
+        for name, policy in policies.items()
+        if policy in _POLICY_OPTION_VALUES
+    ]
 
 
 def with_options(annotations: Mapping[str, str], options: Iterable[str], key: str = ANNOTATION) -> dict[str, str]:
@@ -231,7 +237,7 @@ def with_matching_diff(application: Manifest) -> Manifest:
 
 def project_name(context: CatalogContext, group: ApplicationGroup) -> str:
     """Return the name of a group's AppProject. Raises NYL-RESOURCE-INVALID for an unknown `projectRef`."""
-    if context.target.copy_of:
+    if context.target.copy_of:  # Previews share an AppProject, named after the target of which they are copies.
         return context.target.copy_of
     if group.project_template is not None:
         return group.project_template.name
@@ -312,7 +318,7 @@ def _ignores_managers(rules: object) -> bool:
     return any(isinstance(rule, Mapping) and rule.get("managedFieldsManagers") for rule in rules)
 
 
-def _group_fields(
+def _metadata_and_spec(
     context: CatalogContext, group: ApplicationGroup, name: str, folder: str, namespace: str
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     metadata = {
@@ -340,8 +346,9 @@ def _merge_field(field: str, defaults: Mapping[str, Any], overrides: Mapping[str
     return {**(defaults.get(field) or {}), **(overrides.get(field) or {})}
 
 
-def _from_template(context: CatalogContext, group: ApplicationGroup, template: ProjectTemplate) -> Manifest:
-    namespaces = _unique((*template.destination_namespaces, *filter(None, (group.destination_namespace,))))
+def _project_from_template(context: CatalogContext, group: ApplicationGroup, template: ProjectTemplate) -> Manifest:
+    group_namespace = (group.destination_namespace,) if group.destination_namespace else ()
+    namespaces = _unique((*template.destination_namespaces, *group_namespace))
     if not namespaces:
         raise NylError(
             Code.RESOURCE_INVALID,
@@ -351,12 +358,12 @@ def _from_template(context: CatalogContext, group: ApplicationGroup, template: P
             location=group.location,
         )
     cluster = destination(context.cluster.destination)
-    created = (_NAMESPACES,) if group.namespace.create else ()
+    generated_kinds = (_NAMESPACE_KIND,) if group.namespace.create else ()
     spec: dict[str, Any] = {
         "sourceRepos": [context.repository],
         "sourceNamespaces": [group.application_namespace or context.argocd.namespace],
         "destinations": [{**cluster, "namespace": namespace} for namespace in namespaces],
-        "clusterResourceWhitelist": _unique((*template.cluster_resource_whitelist, *created)),
+        "clusterResourceWhitelist": _unique((*template.cluster_resource_whitelist, *generated_kinds)),
     }
     if template.namespace_resource_whitelist is not None:
         spec["namespaceResourceWhitelist"] = list(template.namespace_resource_whitelist)
@@ -365,11 +372,13 @@ def _from_template(context: CatalogContext, group: ApplicationGroup, template: P
     if not spec["sourceNamespaces"]:
         del spec["sourceNamespaces"]
     metadata = {"name": template.name, "namespace": context.argocd.namespace, "finalizers": template.finalizers}
-    return _project(metadata, spec, f"ApplicationGroup {group.name}", group.location)
+    return _project_with_finalizer(metadata, spec, f"ApplicationGroup {group.name}", group.location)
 
 
-def _project(metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location) -> Manifest:
-    """Build an AppProject that outlives its Applications, which Argo CD cannot delete without it."""
+def _project_with_finalizer(
+    metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location
+) -> Manifest:
+    """Build an AppProject whose deletion waits for its Applications. Argo CD needs the project to delete them."""
     kept = _unique((*(metadata.get("finalizers") or ()), _FINALIZER))
     return synthesized("AppProject", {**metadata, "finalizers": kept}, spec, origin, at)
 
@@ -395,7 +404,7 @@ def _definition(context: CatalogContext, group: ApplicationGroup) -> AppProjectD
     return definition
 
 
-def _from_definition(context: CatalogContext, definition: AppProjectDefinition) -> Manifest:
+def _project_from_definition(context: CatalogContext, definition: AppProjectDefinition) -> Manifest:
     manifest = definition.manifest
     declared = manifest.get("metadata") or {}
     namespace = context.argocd.namespace
@@ -416,7 +425,7 @@ def _from_definition(context: CatalogContext, definition: AppProjectDefinition) 
             location=definition.location,
         )
     metadata = {**declared, "name": _defined_name(definition), "namespace": namespace}
-    return _project(
+    return _project_with_finalizer(
         metadata, manifest.get("spec") or {}, f"AppProjectDefinition {definition.name}", definition.location
     )
 
@@ -439,5 +448,5 @@ def _origin(manifest: Manifest) -> str:
     return f"{manifest.provenance[0]} ({manifest.location})"
 
 
-def _key(option: str) -> str:
+def _option_name(option: str) -> str:
     return option.partition("=")[0].strip()

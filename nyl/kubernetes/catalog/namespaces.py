@@ -93,21 +93,22 @@ class _Ownership(Struct, frozen=True):
     target: str | None
 
     def managed(self) -> ManagedNamespace | None:
-        declared = self._declared()
+        declared = self._declared_owner()
         author = next((user for user in self.users if self.name in user.authored), None)
         if author is not None:
-            self._check_author(author, declared)
+            self._check_author_is_owner(author, declared)
             return None
         if declared is not None:
-            return self._as_declared(*declared)
+            return self._for_declared_owner(*declared)
         creators = [user for user in self.users if user.group.namespace.create]
         if self.name in BOOTSTRAP or not creators:
             return None
         if len(creators) > 1:
             raise self._missing_owner(creators[0], creators[1])
-        return ManagedNamespace(self.name, creators[0].group, creators[0].address, creators[0].location)
+        [owner] = creators
+        return ManagedNamespace(self.name, owner.group, owner.address, owner.location)
 
-    def _declared(self) -> tuple[NamespaceOwner, ApplicationGroup] | None:
+    def _declared_owner(self) -> tuple[NamespaceOwner, ApplicationGroup] | None:
         """Return the owner that the groups agree on, and a group that declares it."""
         declaring = [user for user in self.users if self.name in user.group.shared_namespaces]
         if not declaring:
@@ -116,13 +117,15 @@ class _Ownership(Struct, frozen=True):
         owner = first.group.shared_namespaces[self.name]
         for user in self.users:
             other_owner = user.group.shared_namespaces.get(self.name)
-            if other_owner != owner and (
-                other_owner is not None or (user.group.namespace.create and self.name in user.namespaces)
-            ):
+            would_generate = user.group.namespace.create and self.name in user.namespaces
+            may_omit = other_owner is None and not would_generate
+            if other_owner != owner and not may_omit:
                 raise self._disagreement(first, user)
         return owner, first.group
 
-    def _check_author(self, author: NamespaceUser, declared: tuple[NamespaceOwner, ApplicationGroup] | None) -> None:
+    def _check_author_is_owner(
+        self, author: NamespaceUser, declared: tuple[NamespaceOwner, ApplicationGroup] | None
+    ) -> None:
         if declared is None:
             return
         owner, group = declared
@@ -135,15 +138,15 @@ class _Ownership(Struct, frozen=True):
             "remove the Namespace from the bundle, or declare the Release as its owner",
         )
 
-    def _as_declared(self, owner: NamespaceOwner, group: ApplicationGroup) -> ManagedNamespace | None:
+    def _for_declared_owner(self, owner: NamespaceOwner, group: ApplicationGroup) -> ManagedNamespace | None:
         if owner.kind is NamespaceOwnerKind.EXTERNAL:
             return None
         if owner.kind is NamespaceOwnerKind.DEDICATED:
-            policy = group if owner.group is None else self.groups.get(owner.group)
-            if policy is None:
+            owning_group = group if owner.group is None else self.groups.get(owner.group)
+            if owning_group is None:
                 owner_name = f"ApplicationGroup {owner.group}, which this target does not render"
                 raise self._unknown_owner(group, owner_name, sorted(self.groups))
-            return ManagedNamespace(self.name, policy, None, policy.location)
+            return ManagedNamespace(self.name, owning_group, None, owning_group.location)
         address = _owner_address(owner)
         release = next((user for user in self.users if user.address == address), None)
         if release is None:
@@ -155,10 +158,11 @@ class _Ownership(Struct, frozen=True):
 
     def _missing_owner(self, first: NamespaceUser, second: NamespaceUser) -> NylError:
         names = dict.fromkeys(f"ApplicationGroup {user.group.name}" for user in (first, second))
+        key = self._suggested_key
         fix = (
             "choose the Release that deployed the namespace first, because Argo CD may delete a Namespace that changes "
             f"its owner; for {first.address}, "
-            f"add to the spec of {' and '.join(names)}: sharedNamespaces: {{{self._key}: {{owner: {{kind: Release, "
+            f"add to the spec of {' and '.join(names)}: sharedNamespaces: {{{key}: {{owner: {{kind: Release, "
             f"applicationGroup: {first.address.group}, release: {first.address.release}}}}}}}"
         )
         return self._error(
@@ -169,8 +173,12 @@ class _Ownership(Struct, frozen=True):
         )
 
     @property
-    def _key(self) -> str:
-        """The Namespace's key in `sharedNamespaces`. A literal one would not cover the previews."""
+    def _suggested_key(self) -> str:
+        """The key to suggest for `sharedNamespaces`.
+
+        On the target `dev`, the namespace `shop-dev` gives `'shop-{{ target.metadata.name }}'`. The literal name would
+        not match in previews, whose copies of the target have other names.
+        """
         if self.target is None or not self.name.endswith(f"-{self.target}"):
             return self.name
         return f"'{self.name.removesuffix(self.target)}{{{{ target.metadata.name }}}}'"

@@ -66,7 +66,7 @@ def customized(application: Manifest, override: Mapping[str, Any], group: Applic
     problems = Problems()
     value: dict[str, Any] = dict(application.value)
     for change in _changes(override, ()):
-        reason = _refusal(change, group.customization) or _mismatch(change, application.value)
+        reason = _reason_to_reject(change, group.customization) or _type_mismatch(change, application.value)
         if reason is not None:
             problems.add(_override_error(change, reason, group, at))
         elif change.path == _ADDED_OPTIONS:
@@ -85,7 +85,7 @@ def parse_path_glob(text: str) -> tuple[re.Pattern[str] | None, ...]:
     position = 0
     while match := _SEGMENT.match(text, position):
         quoted, plain = match.groups()
-        segments.append(_GLOBSTAR if plain == "**" else re.compile(_expression(quoted or plain)))
+        segments.append(_GLOBSTAR if plain == "**" else re.compile(_segment_regex(quoted or plain)))
         position = match.end()
         if position == len(text):
             return tuple(segments)
@@ -100,35 +100,6 @@ def glob_matches(pattern: str, path: Sequence[str]) -> bool:
     return _matches(parse_path_glob(pattern), tuple(path))
 
 
-def permission_warnings(
-    catalog: Collection[Manifest], argocd_namespace: str, objects_in: Callable[[str], Iterable[ObjectIdentity]]
-) -> Iterator[Diagnostic]:
-    """Warn about each Application that its project forbids. External projects are skipped.
-
-    `objects_in` lists the objects under a source path. Those without a namespace must be cluster-scoped.
-    """
-    projects = {"default": (_DEFAULT_PROJECT, "as installed by Argo CD")}
-    for manifest in catalog:
-        if manifest.value["kind"] == "AppProject" and isinstance(manifest.value["spec"], Mapping):
-            projects[manifest.identity.name] = manifest.value["spec"], str(manifest.location)
-    for manifest in catalog:
-        spec = manifest.value["spec"]
-        if manifest.value["kind"] != "Application" or spec["project"] not in projects:
-            continue
-        project, origin = projects[spec["project"]]
-        objects = () if project is _DEFAULT_PROJECT else objects_in(spec["source"]["path"])
-        if denied := dict(violations(project, manifest, argocd_namespace, list(objects))):
-            fields = ", ".join(f"`{field}`" for field in dict.fromkeys(denied.values()))
-            yield Diagnostic(
-                Code.ARGOCD_REJECTS,
-                f"{manifest.location}: AppProject {spec['project']} ({origin}) does not permit Application "
-                f"{manifest.identity.name} to use {', '.join(denied)}.",
-                f"change the project's {fields} through the group's `spec.projectTemplate` or `spec.projectRef`",
-                Severity.WARNING,
-                location=manifest.location,
-            )
-
-
 def _changes(override: Mapping[str, Any], parent: _Path) -> Iterator[_Change]:
     for key, value in override.items():
         path = (*parent, key)
@@ -138,9 +109,9 @@ def _changes(override: Mapping[str, Any], parent: _Path) -> Iterator[_Change]:
             yield _Change(path, value)
 
 
-def _refusal(change: _Change, customization: ReleaseCustomization) -> str | None:
+def _reason_to_reject(change: _Change, customization: ReleaseCustomization) -> str | None:
     if change.path == _ADDED_OPTIONS:
-        return _options_refusal(change.value, customization.allowed_sync_options)
+        return _reason_to_reject_options(change.value, customization.allowed_sync_options)
     if _is_protected(change):
         return "Releases can never override this field"
     if change.path[-1].startswith("+"):
@@ -155,7 +126,7 @@ def _refusal(change: _Change, customization: ReleaseCustomization) -> str | None
     return None
 
 
-def _options_refusal(options: Any, allowed: tuple[str, ...]) -> str | None:
+def _reason_to_reject_options(options: Any, allowed: tuple[str, ...]) -> str | None:
     if not isinstance(options, list) or not all(isinstance(option, str) for option in options):
         return "the value must be a list of strings"
     refused = [option for option in options if option not in allowed and option.partition("=")[0] not in allowed]
@@ -168,15 +139,20 @@ def _is_protected(change: _Change) -> bool:
 
 def _nested_paths(value: Any, parent: _Path) -> Iterator[_Path]:
     """Yield the paths inside a value, because a list is replaced as a whole."""
-    items = enumerate(value) if isinstance(value, list) else value.items() if isinstance(value, Mapping) else ()
+    if not isinstance(value, list | Mapping):
+        return
+    items = enumerate(value) if isinstance(value, list) else value.items()
     for key, child in items:
         path = (*parent, str(key))
         yield path
         yield from _nested_paths(child, path)
 
 
-def _mismatch(change: _Change, application: Mapping[str, Any]) -> str | None:
-    """Reject changes between a mapping and another type, which would affect more than the allowed path."""
+def _type_mismatch(change: _Change, application: Mapping[str, Any]) -> str | None:
+    """Return the reason to reject a change that replaces a mapping with another type, or the reverse.
+
+    Such a change would affect more than the path that the group allows.
+    """
     current: Any = application
     for key in change.path:
         if not isinstance(current, Mapping):
@@ -206,35 +182,66 @@ def _set_path(value: Mapping[str, Any], path: _Path, new: Any) -> dict[str, Any]
     key, *rest = path
     if rest:
         return {**value, key: _set_path(value.get(key) or {}, tuple(rest), new)}
-    return {**value, key: {**value.get(key, {}), **new} if isinstance(new, Mapping) else new}
+    if isinstance(new, Mapping):  # Mappings are merged, so `labels: {}` keeps the existing labels.
+        return {**value, key: {**value.get(key, {}), **new}}
+    return {**value, key: new}
 
 
-def _expression(segment: str) -> str:
+def _segment_regex(segment: str) -> str:
     return "(?s:" + ".*".join(re.escape(part) for part in re.split(r"\*+", segment)) + ")"
 
 
 def _matches(pattern: tuple[re.Pattern[str] | None, ...], path: tuple[str, ...]) -> bool:
-    # Each state is a possible number of pattern segments consumed so far.
-    states = _skip_globstars(pattern, {0})
-    for segment in path:
-        used = {state for state in states if state < len(pattern)}
-        stayed = {state for state in used if pattern[state] is _GLOBSTAR}
-        moved = {state + 1 for state in used - stayed if _matches_segment(pattern[state], segment)}
-        states = _skip_globstars(pattern, stayed | moved)
-    return len(pattern) in states
+    positions = _skip_globstars(pattern, {0})
+    for key in path:
+        next_positions = set()
+        for position in positions - {len(pattern)}:
+            segment = pattern[position]
+            if segment is None:  # `**` consumes the key, and may consume more.
+                next_positions.add(position)
+            elif segment.fullmatch(key):
+                next_positions.add(position + 1)
+        positions = _skip_globstars(pattern, next_positions)
+    return len(pattern) in positions
 
 
-def _skip_globstars(pattern: tuple[re.Pattern[str] | None, ...], states: set[int]) -> set[int]:
-    reachable = set(states)
-    for state in states:
-        while state < len(pattern) and pattern[state] is _GLOBSTAR:
-            state += 1
-            reachable.add(state)
+def _skip_globstars(pattern: tuple[re.Pattern[str] | None, ...], positions: set[int]) -> set[int]:
+    reachable = set(positions)
+    for position in positions:
+        while position < len(pattern) and pattern[position] is _GLOBSTAR:
+            position += 1
+            reachable.add(position)
     return reachable
 
 
-def _matches_segment(pattern: re.Pattern[str] | None, segment: str) -> bool:
-    return pattern is not None and pattern.fullmatch(segment) is not None
+def permission_warnings(
+    catalog: Collection[Manifest], argocd_namespace: str, objects_in: Callable[[str], Iterable[ObjectIdentity]]
+) -> Iterator[Diagnostic]:
+    """Warn about each Application that its project forbids. External projects are skipped.
+
+    `objects_in` lists the objects under a source path. Those without a namespace must be cluster-scoped.
+    """
+    projects = {"default": (_DEFAULT_PROJECT, "as installed by Argo CD")}
+    for manifest in catalog:
+        if manifest.value["kind"] == "AppProject" and isinstance(manifest.value["spec"], Mapping):
+            projects[manifest.identity.name] = manifest.value["spec"], str(manifest.location)
+    for manifest in catalog:
+        spec = manifest.value["spec"]
+        if manifest.value["kind"] != "Application" or spec["project"] not in projects:
+            continue
+        project, origin = projects[spec["project"]]
+        objects = () if project is _DEFAULT_PROJECT else objects_in(spec["source"]["path"])
+        denied = dict(violations(project, manifest, argocd_namespace, list(objects)))
+        if denied:
+            fields = ", ".join(f"`{field}`" for field in dict.fromkeys(denied.values()))
+            yield Diagnostic(
+                Code.ARGOCD_REJECTS,
+                f"{manifest.location}: AppProject {spec['project']} ({origin}) does not permit Application "
+                f"{manifest.identity.name} to use {', '.join(denied)}.",
+                f"change the project's {fields} through the group's `spec.projectTemplate` or `spec.projectRef`",
+                Severity.WARNING,
+                location=manifest.location,
+            )
 
 
 def violations(
@@ -242,11 +249,12 @@ def violations(
 ) -> Iterator[tuple[str, str]]:
     """Yield each violation with the project field that causes it."""
     spec = application.value["spec"]
-    home = application.identity.namespace
-    if home != argocd_namespace and not _permits(_entries(project, "sourceNamespaces", str), home):
-        yield f"source namespace {home}", "sourceNamespaces"
+    own_namespace = application.identity.namespace
+    if own_namespace != argocd_namespace and not _permits(_entries(project, "sourceNamespaces", str), own_namespace):
+        yield f"source namespace {own_namespace}", "sourceNamespaces"
     url = spec["source"]["repoURL"]
-    if not _permits([_normalize(pattern) for pattern in _entries(project, "sourceRepos", str)], _normalize(url)):
+    url_patterns = [_normalized_url(pattern) for pattern in _entries(project, "sourceRepos", str)]
+    if not _permits(url_patterns, _normalized_url(url)):
         yield "the publication repository", "sourceRepos"
     destination = spec["destination"]
     entries = [entry for entry in _entries(project, "destinations", Mapping) if _may_be_cluster(entry, destination)]
@@ -272,7 +280,7 @@ def _entries(project: _Data, field: str, entry_type: type) -> list[Any]:
     return [entry for entry in value if isinstance(entry, entry_type)] if isinstance(value, list) else []
 
 
-def _normalize(url: str) -> str:
+def _normalized_url(url: str) -> str:
     return url.lower().replace("ssh://", "").replace(":", "/").removesuffix(".git")
 
 
@@ -297,9 +305,10 @@ def _denying_list(project: _Data, obj: ObjectIdentity) -> str | None:
 
 
 def _is_listed(project: _Data, field: str, obj: ObjectIdentity) -> bool:
-    return any(
-        fnmatchcase(obj.group, str(entry.get("group") or ""))
-        and fnmatchcase(obj.kind, str(entry.get("kind")))
-        and fnmatchcase(obj.name, str(entry.get("name") or "*"))
-        for entry in _entries(project, field, Mapping)
-    )
+    for entry in _entries(project, field, Mapping):
+        group = str(entry.get("group") or "")
+        kind = str(entry.get("kind"))
+        name = str(entry.get("name") or "*")
+        if fnmatchcase(obj.group, group) and fnmatchcase(obj.kind, kind) and fnmatchcase(obj.name, name):
+            return True
+    return False

@@ -244,7 +244,8 @@ def _branch(revision: str, location: Location) -> str:
 def _publication_prefix(path: str, location: Location) -> str:
     """Validate and normalize a path prefix; '' is the branch root. Raises NYL-PATH-REFUSED."""
     parts = [part for part in path.split("/") if part not in ("", ".")]
-    if path.startswith("/") or ".." in parts or "\\" in path or any(ord(char) < 32 for char in path):
+    has_control_characters = any(ord(char) < 32 for char in path)
+    if path.startswith("/") or ".." in parts or "\\" in path or has_control_characters:
         raise _prefix_error(path, "must be a relative path without `..`, backslashes or control characters", location)
     if any(part.casefold() == ".git" for part in parts) or (parts and parts[0].casefold() in _FORBIDDEN):
         raise _prefix_error(path, "is in a directory reserved by Git or the Git host", location)

@@ -69,15 +69,12 @@ def group_releases(
 def source_files(source: GroupSource, files: Iterable[str]) -> list[str]:
     """Return the sorted files that match a group's source. Patterns use .gitignore syntax, relative to its path."""
     prefix = f"{source.path}/" if source.path else ""
-    paths = [path for path in sorted(files) if path.startswith(prefix)]
-    names = [path[len(prefix) :] for path in paths]
+    names = [path.removeprefix(prefix) for path in sorted(files) if path.startswith(prefix)]
+    if not source.recursive:
+        names = [name for name in names if "/" not in name]
     included = _matcher(source.include)
     excluded = _matcher(source.exclude)
-    return [
-        path
-        for path, name in zip(paths, names, strict=True)
-        if (source.recursive or "/" not in name) and included(name) and not excluded(name)
-    ]
+    return [prefix + name for name in names if included(name) and not excluded(name)]
 
 
 def empty_selector(declarations: Declarations, target: DeploymentTarget) -> Iterator[Diagnostic]:
