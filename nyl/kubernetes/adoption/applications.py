@@ -1,6 +1,8 @@
-"""Read Argo CD Applications from manifests or kubectl's output.
+"""Read the Argo CD Applications that `nyl discover` converts to Releases, nyl's sets of manifests and charts.
 
-Unknown fields are rejected, because they may change what Argo CD deploys.
+`find_applications` searches a repository, and `read_applications` reads one file, such as kubectl's output. Both return
+unvalidated documents, which `parse_application` turns into an `Application`. It rejects unknown fields in the spec,
+because they may change what Argo CD deploys.
 """
 
 import posixpath
@@ -24,10 +26,12 @@ KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml", "Kustomization
 APPLICATION = ("argoproj.io", "Application")
 APPLICATION_SET = ("argoproj.io", "ApplicationSet")
 FROM_CLUSTER = "run `kubectl get applications -A -o yaml | nyl discover --applications -`"
+"""The suggested fix when the files in Git do not show the final Applications."""
 _KIND = re.compile(r"""kind["']?\s*:\s*["']?Application(Set)?\b""")
 _IMAGE_UPDATER = re.compile(r"""apiVersion["']?\s*:\s*["']?argocd-image-updater\.argoproj\.io/""")
 _Struct = TypeVar("_Struct", bound=Struct)
 _PLAIN_KUSTOMIZATION = {"apiVersion", "kind", "metadata", "resources", "bases", "namespace"}
+"""A kustomization that sets any other field, such as `patches`, may change the Applications that it includes."""
 
 
 class NotConvertible(NylError):
@@ -57,7 +61,7 @@ class HelmFileParameter(_Fields, frozen=True):
 
 
 class HelmOptions(_Fields, frozen=True):
-    """`source.helm`. The last four fields do not change the objects that Argo CD applies."""
+    """`source.helm`."""
 
     release_name: str = ""
     namespace: str = ""
@@ -70,6 +74,7 @@ class HelmOptions(_Fields, frozen=True):
     skip_crds: bool = False
     kube_version: str = ""
     api_versions: tuple[str, ...] = ()
+    # The remaining fields do not change the objects that Argo CD applies.
     version: str = ""
     pass_credentials: bool = False
     skip_tests: bool = False
@@ -194,11 +199,12 @@ class Application(Struct, frozen=True):
 
 
 class ApplicationDocument(Struct, frozen=True):
-    """An Application or ApplicationSet before validation. `problem` is set if its file does not describe it fully."""
+    """An Application or ApplicationSet before validation."""
 
     value: Mapping[str, Any]
     location: Location
     problem: NotConvertible | None = None
+    """Why the file is not enough to convert it. `value` is empty for a Helm chart or a file that cannot be parsed."""
 
     @property
     def name(self) -> str:
@@ -208,6 +214,7 @@ class ApplicationDocument(Struct, frozen=True):
 
 def read_applications(data: bytes, file: str) -> list[ApplicationDocument]:
     """Return the Applications and ApplicationSets in a file. Raises NYL-YAML-INVALID and NYL-MANIFEST-INVALID."""
+    # The callback accepts duplicate keys, which would otherwise be an error.
     manifests = read_manifests(_decoded(data), file, on_duplicate=lambda _key, _line: None)
     documents = []
     for item in manifests:
@@ -237,7 +244,10 @@ def find_applications(tree: WholeTree, directory: str, excluded: Collection[str]
 
 
 def image_updater_files(files: Mapping[str, bytes]) -> list[str]:
-    """Return the files that contain an ImageUpdater. They are not parsed, so chart templates and values count too."""
+    """Return the files that contain an ImageUpdater, the resource that configures Argo CD Image Updater.
+
+    This is a text search, so it also finds one in a chart's templates or values.
+    """
     return sorted(path for path, data in files.items() if _IMAGE_UPDATER.search(_decoded(data)))
 
 
@@ -263,6 +273,7 @@ def parse_fields(value: Mapping[str, Any], result: type[_Struct]) -> _Struct:
     try:
         return msgspec.convert(_without_nulls(value), result)
     except msgspec.ValidationError as error:
+        # msgspec's "... - at `$.spec.source`" becomes "... at `spec.source`".
         reason = str(error).replace("`$.", "`").replace(" - at", " at")
         fix = "correct the field; if it is valid, keep this Application or write its Release manually"
         raise NotConvertible(f"It has an invalid or unsupported field: {reason}.", fix) from None
@@ -290,7 +301,7 @@ def _without_nulls(value: Any) -> Any:
         return [_without_nulls(item) for item in value]
     if not isinstance(value, Mapping):
         return value
-    # In Helm values, null deletes a default.
+    # `valuesObject` keeps its nulls, because in Helm values a null deletes the chart's default.
     return {
         key: item if key == "valuesObject" else _without_nulls(item) for key, item in value.items() if item is not None
     }

@@ -1,6 +1,11 @@
-"""Convert a Helm source to a HelmChart.
+"""Convert an Argo CD Application's Helm source to a HelmChart document in a `Draft`, the Release being built.
 
-Argo CD passes the values files, then `valuesObject` or else `values`, and then the parameters.
+Argo CD passes Helm the values files, then `valuesObject` or else `values`, and then the parameters. A HelmChart has
+only `valueFiles` and `values`, so `add_chart` merges the parameters into `values`. For example, the parameter
+`image.tag=v2` becomes `values: {image: {tag: v2}}`.
+
+A `Checkout` contains a Git source's files. Its `url` is None for the project's own working tree. In the HelmChart,
+`/path` starts at the root of that tree, and `$chart/path` is inside the chart.
 """
 
 import copy
@@ -20,15 +25,16 @@ from nyl.project.loading.environments import deep_merge
 from nyl.project.parsing.envelopes import has_template_tags
 
 _SEGMENT = re.compile(r"((?:[^.\[\]=,\\]|\\.)+)((?:\[\d{1,4}\])*)(?:\.(?=.)|\Z)")
+"""One key of a parameter's name and its list indexes, such as `hosts[0].` in `hosts[0].name`."""
 _INTEGER = re.compile(r"0|[+-]\d+|[1-9]\d*", re.ASCII)
 _WORDS = {"true": True, "false": False, "null": None}
 _EXPONENT_FROM = 1_000_000
-"""Helm reads numbers in files as floats, which templates print with an exponent from this value."""
+"""Helm reads numbers in values files as floats, so a template prints 1000000 as `1e+06`."""
 _MAX_INLINE_LINES = 20
 
 
 class _ValuesFile(Struct, frozen=True):
-    """An entry of `valueFiles`. `content` is None if the file is missing or in a remote chart."""
+    """An entry of `valueFiles`. `content` is for looking up lists, and is None if the file was not read."""
 
     path: str
     content: bytes | None
@@ -46,6 +52,7 @@ def add_chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkou
     files = [file for path in options.value_files for file in _values_files(draft, source, path, checkout, access)]
     text = options.values if options.values_object is None else write(options.values_object)
     values = read_mapping(text.encode(), "`helm.values`")
+    # Values that are not written inline move to a last values file, which keeps their precedence.
     if values and not _fits_inline(values):
         files.append(_ValuesFile(draft.add_file("values.yaml", text.encode()), text.encode()))
         values = {}
@@ -65,7 +72,7 @@ def add_chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkou
 
 
 def parameter_value(text: str, *, is_string: bool) -> Any:
-    """Parse a parameter like `helm --set`, after Argo CD has escaped its commas."""
+    """Parse a value like `helm --set`: `{a,b}` is a list. Other commas are literal, because Argo CD escapes them."""
     if text.startswith("{") and text.endswith("}") and "}" not in text[:-1]:
         return [_scalar(item, is_string) for item in re.split(r"(?<!\\),", text[1:-1])]
     if text.startswith("{"):
@@ -79,11 +86,13 @@ def _scalar(escaped: str, is_string: bool) -> Any:
         return text
     if text.lower() in _WORDS:
         return _WORDS[text.lower()]
+    # A 64-bit integer has at most 20 characters, including its sign.
     is_int64 = len(text) < 21 and _INTEGER.fullmatch(text) and abs(int(text)) < 2**63
     return int(text) if is_int64 else text
 
 
 def _fits_inline(values: dict[str, Any]) -> bool:
+    """Check that the values are short, and have no template tag and no `|`, which starts a multi-line string."""
     text = write(values)
     return text.count("\n") <= _MAX_INLINE_LINES and not has_template_tags(text) and "|" not in text
 
@@ -120,7 +129,10 @@ def _version(draft: Draft, source: DeclaredApplicationSource) -> str:
 def _locate(
     draft: Draft, source: DeclaredApplicationSource, entry: str, checkout: Checkout | None, access: SourceAccess
 ) -> tuple[Checkout | None, str]:
-    """Return the repository and path of a values file. Without a repository, the path is inside the chart."""
+    """Return the repository and path of a values file. The repository is None for a file in a packaged chart.
+
+    An entry such as `$values/prod.yaml` is in the repository of the Application's source that has `ref: values`.
+    """
     first, _, rest = entry.partition("/")
     referenced = next((item for item in draft.application.sources if item.ref and f"${item.ref}" == first), None)
     if referenced is not None:
@@ -138,6 +150,7 @@ def _locate(
 def _values_files(
     draft: Draft, source: DeclaredApplicationSource, entry: str, checkout: Checkout | None, access: SourceAccess
 ) -> Iterator[_ValuesFile]:
+    """Yield the HelmChart's entry for one values file. A file from another repository or revision is copied."""
     repository, path = _locate(draft, source, entry, checkout, access)
     if any(character in path for character in "*?["):
         raise NotConvertible(f"The values file {entry} is a glob.", "list the files in `helm.valueFiles`")
@@ -183,7 +196,11 @@ def _is_utf8(content: bytes) -> bool:
 def _set_parameter(
     draft: Draft, values: dict[str, Any], name: str, value: Any, files: list[_ValuesFile], *, is_chart_in_git: bool
 ) -> None:
-    """Set a value. An index changes a list from the values files, which must therefore be copied."""
+    """Write a parameter into `values`, creating the mappings and lists that lead to it.
+
+    `hosts[1]=b` changes one item of a list that may come from a values file. A list in `values` replaces the file's
+    whole list, so the other items are copied from the file.
+    """
     keys = _keys(name)
     file_values: Any = {}
     if any(isinstance(key, int) for key in keys):
@@ -192,6 +209,7 @@ def _set_parameter(
             raise NotConvertible(f"The parameter {name} may change a list in one of the chart's values files.", fix)
         for file in files:
             file_values = deep_merge(file_values, read_mapping(file.content or b"", file.path))
+    # Descend into `values` and `file_values` together, one key at a time.
     parent: Any = values
     for key, next_key in pairwise(keys):
         file_values = file_values.get(key) if isinstance(file_values, dict) else None
@@ -218,6 +236,7 @@ def _pad_list(parent: Any, key: str | int) -> None:
 
 
 def _keys(name: str) -> list[str | int]:
+    """Split a parameter's name: `hosts[0].name` becomes `["hosts", 0, "name"]`. A backslash escapes a character."""
     keys: list[str | int] = []
     position = 0
     while position < len(name) or not keys:

@@ -1,7 +1,13 @@
-"""Convert a set of Applications to project files.
+"""Convert Argo CD Applications to project files in memory, for `nyl discover`.
 
-Each Release is rendered once, which reveals its namespaces, Applications that deploy other Applications, and errors.
-An error that concerns one Application skips only that Application.
+The Application `api` in Argo CD's project `default` becomes these files:
+
+    applications/default/api.yaml                   its Release
+    applications/default/_application-group.yaml    a group: the settings that the directory's Releases share
+    targets/in-cluster.yaml                         a target: the cluster to which the group is deployed
+
+`convert` chooses the targets, builds a `Draft` of each Release, and renders it once. Rendering reveals the Release's
+namespaces, its errors, and whether it deploys other Applications. An error in one Application skips only that one.
 """
 
 import json
@@ -56,6 +62,7 @@ from nyl.kubernetes.rendering.plan import plan_target
 
 _DIRECTORIES = ("applications", "releases")
 _FLOAT_AS_INTEGER = b"%!d(float64="
+"""The text that Helm renders when a template passes a float to `printf "%d"`."""
 _PARENT_FIX = (
     "convert its children from kubectl's output with --applications; after they have moved, remove them from its "
     "source and run `nyl discover` again for its other objects"
@@ -64,7 +71,11 @@ _PARENT_FIX = (
 
 @dataclass
 class ConversionOutcome:
-    """What happens to one Application. It is converted if it has a draft, and otherwise covered or skipped."""
+    """The result for one Application, which the steps of `convert` fill in.
+
+    With a `draft`, the Application is converted, and with a `problem`, it is skipped. With neither, nyl already
+    generates it, or it repeats an earlier Application.
+    """
 
     document: ApplicationDocument
     application: Application | None = None
@@ -72,8 +83,11 @@ class ConversionOutcome:
     draft: Draft | None = None
     problem: Diagnostic | None = None
     secrets: Sequence[str] = ()
+    """The fields whose values were replaced with a placeholder."""
     settings: Mapping[str, Any] = field(default_factory=dict)
+    """The settings that the Release's group needs, such as the sync policy."""
     objects: Sequence[ObjectIdentity] = ()
+    """The objects that the Release renders."""
 
     def skip(self, error: NylError) -> None:
         """Record why the Application is not converted."""
@@ -106,8 +120,9 @@ def convert(
     target: str | None,
     first_error: Callable[[Mapping[str, bytes]], Diagnostic | None],
 ) -> Conversion:
-    """Convert the Applications that no target has yet. `committed` is the text in which secrets are not new.
+    """Convert the Applications that nyl does not generate yet. `target` comes from `--target`.
 
+    Values that look like secrets are redacted, unless they appear in `committed`, the text of the YAML files at HEAD.
     `first_error` returns an error that adding a set of files would cause in the project.
     """
     outcomes = [_parsed(document, committed) for document in documents]
@@ -147,6 +162,7 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
     if outcome.problem is None:
         with outcome.skipping_on_error():
             checked_name(document.name, "the Application", None)
+            # Validate the original too, because redaction would hide that a URL contains credentials.
             parse_application(document.value)
             value, outcome.secrets = without_secrets(document.value, committed)
             outcome.application = parse_application(value)
@@ -154,7 +170,10 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
 
 
 def _start_drafts(session: RenderSession, choice: TargetChoice, outcomes: Sequence[ConversionOutcome]) -> None:
-    """Give a draft to each Application that the target does not have and that is declared unambiguously."""
+    """Create an empty draft for each new Application of one cluster.
+
+    If several documents declare the same Application, only the first gets a draft. If their specs differ, none does.
+    """
     already_generated = set(_generated_applications(session, choice))
     by_name: dict[tuple[str, str], list[tuple[ConversionOutcome, Application]]] = {}
     for outcome in outcomes:
@@ -185,7 +204,10 @@ def _start_drafts(session: RenderSession, choice: TargetChoice, outcomes: Sequen
 
 
 def _generated_applications(session: RenderSession, choice: TargetChoice) -> Iterator[tuple[str, str]]:
-    """Yield the namespace and name of an existing target's Applications, including those of excluded Releases."""
+    """Yield the namespace and name of each Application that an existing target generates.
+
+    Releases that a group lists in `source.exclude`, as it does until their review, count too.
+    """
     if choice.existing is None:
         return
     plan = plan_target(session, choice.existing.target)
@@ -201,7 +223,7 @@ def _generated_applications(session: RenderSession, choice: TargetChoice) -> Ite
 
 
 def _reads_publication(session: RenderSession, application: Application) -> bool:
-    """Check whether nyl generated the Application, for example as a catalog."""
+    """Check whether the Application syncs a branch and path that a target publishes, and so comes from nyl."""
     return any(
         source.target_revision == target.publication.revision
         and f"{source.path}/".startswith(posixpath.join(target.publication.prefix, ""))
@@ -222,6 +244,7 @@ def _assign_group_directories(session: RenderSession, outcomes: Sequence[Convers
     root = _groups_directory(session)
     existing_entries = {path[len(root) + 1 :].partition("/")[0] for path, _ in session.tree.under(root)}
     taken = {*session.declarations.groups, *existing_entries}
+    # If several groups want the same name, the largest gets it without a suffix.
     for key in sorted(groups, key=lambda key: (-len(groups[key]), key)):
         target, project, _ = key
         drafts = groups[key]
@@ -235,7 +258,7 @@ def _assign_group_directories(session: RenderSession, outcomes: Sequence[Convers
 
 
 def _groups_directory(session: RenderSession) -> str:
-    """Return a directory that is new or already has groups. Argo CD may be syncing any other."""
+    """Return the parent directory for new groups. One with files but no groups is avoided: Argo CD may sync it."""
     tree = session.tree
     group_files = [group.location.file for group in session.declarations.groups.values()]
     for name in _DIRECTORIES:
@@ -309,7 +332,7 @@ def _is_cluster_scoped(identity: ObjectIdentity) -> bool:
 
 
 def _review_shared_objects(outcomes: Sequence[ConversionOutcome]) -> None:
-    """Disable a Release that has an object of an earlier one, because a tree allows only one owner."""
+    """Disable a Release that renders the same object as an earlier Release, because a target allows one owner."""
     owners: dict[tuple[str, ObjectIdentity], str] = {}
     for outcome in outcomes:
         draft = outcome.draft
@@ -349,6 +372,7 @@ def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]
         drafts = [member.draft for member in members if member.draft]
         assert target is not None
         reference, definitions = projects.reference(drafts[0].application.spec.project)
+        # Targets can share a Cluster or ArgoCDInstance, which only the first target's file declares.
         declared = [item for items in new_resources.values() for item in items]
         new_resources.setdefault(target.name, []).extend(item for item in target.resources if item not in declared)
         spec = group_spec({**reference, **members[0].settings}, drafts)
@@ -366,9 +390,13 @@ def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]
 
 
 class _ProjectDefinitions:
-    """Refers to existing AppProjects, which stay under their current management."""
+    """Finds or creates the AppProjectDefinition through which a group refers to an Argo CD project.
+
+    A new definition is `External`: the AppProject already exists, and nyl does not take over its management.
+    """
 
     def __init__(self, session: RenderSession) -> None:
+        # The AppProject's name -> its definition's name.
         self._names = {
             (definition.manifest.get("metadata") or {}).get("name", name): name
             for name, definition in session.declarations.projects.items()

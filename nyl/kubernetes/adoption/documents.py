@@ -1,4 +1,12 @@
-"""Write the groups and Releases that reproduce a set of Applications."""
+"""Write the YAML of the Releases and groups from which nyl generates the same Argo CD Applications as before.
+
+Each Application becomes a Release, built as a `Draft`. A group (ApplicationGroup) has the settings that its Releases
+share, such as the sync policy. A setting of one Application, such as `ignoreDifferences`, goes in the Release's
+`applicationOverride`, which the group must allow.
+
+The caller groups Applications with equal `group_settings`, completes each group with `group_spec`, and then calls
+`group_text` and `release_text`.
+"""
 
 import json
 import re
@@ -22,10 +30,17 @@ _GENERATED_KEY = re.compile(
     r"argocd\.argoproj\.io/(tracking-id|installation-id|instance|refresh|hydrate|deletion-approved)"
     r"|notified\.notifications\.argoproj\.io|(kubectl\.kubernetes\.io|meta\.helm\.sh)/.*|app\.kubernetes\.io/instance"
 )
-"""Labels and annotations that record state or the previous owner, which would prune the Application."""
+"""Labels and annotations that are not copied. They record a tool's state, or the Application's previous owner.
+
+A parent Application that still found its tracking label or annotation would prune the Application.
+"""
 _GENERATE_PATHS = "argocd.argoproj.io/manifest-generate-paths"
-"""Its paths are not on the deploy branch, and with it Argo CD 3.4.3 can sync a change without running its hooks."""
+"""This annotation is not copied either, because its paths are not on the branch to which nyl publishes.
+
+With the annotation, Argo CD 3.4.3 can also sync a change without running its hooks.
+"""
 _PLAIN = re.compile(r"[A-Za-z/][\w./=@+-]*(:[\w/][\w./=@+-]*)*", re.ASCII)
+"""A string that needs no quotes inside `{...}` or `[...]`, such as `nginx:1.27`."""
 _WIDTH = 120
 
 
@@ -43,14 +58,15 @@ def group_settings(application: Application, argocd_namespace: str) -> dict[str,
         "applicationDeletionPolicy": next(deletion_policies, "Orphan"),
         "syncDefaults": SyncDefaults.ARGOCD.value,
         "syncPolicy": {key: value for key, value in {**policy, "syncOptions": options}.items() if value != []},
-        # A generated Namespace would be a new object that Argo CD can prune. CreateNamespace=true still works.
+        # If nyl generated the Namespace, it would be a new object that Argo CD can prune. Argo CD's own sync option
+        # `CreateNamespace=true` still works.
         "namespace": {"create": False, "policy": ResourcePolicy.RETAIN.value},
     }
     return {key: value for key, value in settings.items() if value}
 
 
 def metadata_reviews(application: Application) -> Iterator[ReviewNote]:
-    """Yield the settings of the Application itself that its Release does not reproduce."""
+    """Yield a note for each of the Application's own settings that its Release does not reproduce."""
     metadata = application.metadata
     if not application.spec.destination.namespace:
         yield ReviewNote("It has no destination namespace, so the Release uses `default`.", "change it if necessary")
@@ -71,6 +87,7 @@ def group_spec(settings: Mapping[str, Any], drafts: Sequence[Draft]) -> dict[str
         if shared:
             spec[field] = shared
     overrides = [_application_override(draft.application, spec) for draft in drafts]
+    # For example, `metadata.labels` and `spec.ignoreDifferences`.
     paths = {f"{part}.{field}" for override in overrides for part, fields in override.items() for field in fields}
     if paths:
         allowed = sorted(f"{path}.*" if path.startswith("metadata.") else path for path in paths)
@@ -79,14 +96,14 @@ def group_spec(settings: Mapping[str, Any], drafts: Sequence[Draft]) -> dict[str
 
 
 def group_text(group: Mapping[str, Any], drafts: Sequence[Draft]) -> str:
-    """Write a group. Its source excludes the Releases that need a review."""
+    """Return a group's YAML. Its `source.exclude` lists the Releases that are disabled until their review."""
     excluded = ", ".join(f"/{draft.name}.yaml" for draft in drafts if not draft.enabled)
     source = f"  source:\n    exclude: [{excluded}]  # Remove a Release from this list after its review.\n"
     return documents_text([group]) + (source if excluded else "")
 
 
 def release_text(draft: Draft, group: Mapping[str, Any]) -> str:
-    """Write a Release's file. `group` is the spec of its group."""
+    """Return the YAML of a Release's file. `group` is the spec of its group."""
     override = _application_override(draft.application, group)
     fields = {
         "includeRaw": draft.includes,
@@ -101,7 +118,7 @@ def release_text(draft: Draft, group: Mapping[str, Any]) -> str:
 
 
 def documents_text(documents: Iterable[Mapping[str, Any]]) -> str:
-    """Write compact YAML in which template tags are plain text."""
+    """Return compact YAML. Template tags such as `{{` are escaped, so that nyl does not evaluate them later."""
     return "---\n".join("".join(f"{line}\n" for line in _block_lines(document, 0)) for document in documents)
 
 
@@ -159,5 +176,5 @@ def _flow_style(value: Any) -> str:
     if not isinstance(value, str) or (text == value and _PLAIN.fullmatch(value)):
         return text
     quoted = json.dumps(value, ensure_ascii=not value.isprintable())
-    # YAML reads the escape as a brace, but the template engine does not.
+    # `{{` becomes `\x7B{`. YAML reads the escape as a brace, but the template engine no longer sees a tag.
     return re.sub(r"\{(?=[{%#])", r"\\x7B", quoted) if has_template_tags(quoted) else quoted

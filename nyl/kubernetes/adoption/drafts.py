@@ -1,4 +1,8 @@
-"""The Release that a conversion builds, and the context of the source that is being converted."""
+"""Collect the parts of a Release while `nyl discover` converts an Argo CD Application.
+
+Each Application gets a `Draft`. The converter of each source reads files through `SourceAccess`, and adds documents,
+supporting files and review notes to the draft. For example, a Helm source adds a HelmChart and maybe a `values.yaml`.
+"""
 
 import posixpath
 import re
@@ -12,14 +16,16 @@ from nyl.kubernetes.adoption.applications import Application, DeclaredApplicatio
 from nyl.project.files.trees import WholeTree
 
 _VARIABLE = re.compile(r"\$(?:\{([^}]*)\}|([*#$@!?0-9-]|\w+))", re.ASCII)
+"""Matches `${NAME}`, `$NAME`, and a special one-character name such as in `$$` or `$1`."""
 
 
 class ReviewNote(Struct, frozen=True):
-    """A possible difference between an Application and its Release."""
+    """A warning for the user about a possible difference between an Application and its Release."""
 
     problem: str
     fix: str
     disables: bool = False
+    """Whether the Release is excluded from publishing until the user has reviewed it."""
 
 
 class Checkout(Struct, frozen=True):
@@ -35,12 +41,12 @@ class Checkout(Struct, frozen=True):
 
 
 class SourceAccess(Struct, frozen=True):
-    """The effects that a conversion needs."""
+    """The functions through which a conversion reads Git repositories and runs Kustomize."""
 
     checkout: Callable[[DeclaredApplicationSource], Checkout]
     """Opens a Git source. Raises NylError."""
     build: Callable[[str, Mapping[str, bytes]], object]
-    """Builds a kustomization with some files added or replaced, and returns comparable objects. Raises NylError."""
+    """Builds a directory's kustomization with some files overlaid. Results can be compared. Raises NylError."""
     plugin_command: Callable[[str], str | None]
     """Returns the command of a config management plugin, if the repository defines it."""
 
@@ -54,9 +60,12 @@ class Draft:
     """The directory of the Release's group."""
     documents: list[dict[str, Any]] = field(default_factory=list)
     includes: list[str] = field(default_factory=list)
+    """The globs of plain manifests, for `spec.includeRaw`."""
     files: dict[str, bytes] = field(default_factory=dict)
+    """The supporting files to create, such as values files."""
     reviews: list[ReviewNote] = field(default_factory=list)
     namespaces: list[str] = field(default_factory=list)
+    """The namespaces of the rendered objects other than the destination, for `spec.additionalNamespaces`."""
 
     @property
     def name(self) -> str:
@@ -74,7 +83,7 @@ class Draft:
         return not any(review.disables for review in self.reviews)
 
     def free_path(self, name: str) -> str:
-        """Return an unused path for a supporting file."""
+        """Return an unused path in the group's directory: `api/values.yaml`, then `api/1/values.yaml`, and so on."""
         folder = f"{self.directory}/{self.name}"
         path = posixpath.join(folder, name)
         number = 0
@@ -127,7 +136,10 @@ class Draft:
 
 
 def repository_path(directory: str, path: str) -> str:
-    """Resolve a path from `directory`, or from the root if it starts with a slash. Raises NotConvertible."""
+    """Return a path relative to the repository root, or "" for the root itself. Raises NotConvertible.
+
+    `path` is relative to `directory`, unless it starts with a slash.
+    """
     resolved = posixpath.normpath(path.lstrip("/") if path.startswith("/") else posixpath.join(directory, path))
     if resolved.split("/")[0] == "..":
         raise NotConvertible(f"The path {path} is outside its repository.", "correct the path")

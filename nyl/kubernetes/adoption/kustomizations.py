@@ -1,7 +1,11 @@
-"""Convert a Kustomize source, and recognize plugins that only run `kustomize build`.
+"""Convert an Argo CD Application's Kustomize source, and recognize plugins that only run `kustomize build`.
 
-Argo CD edits the kustomization before it builds it. An overlay with the same settings can give another result, for
-example a second name prefix. nyl therefore compares both, and copies the edited kustomization if they differ.
+`add_kustomization` adds a Kustomize document to a `Draft`, the Release being built. Without overrides, that document
+points to the source directory. With overrides, such as `kustomize: {namePrefix: prod-}`, it needs a new kustomization.
+
+Argo CD applies overrides by editing the source's kustomization. An overlay with the same settings is shorter, but can
+give another result: it adds a second name prefix, where the edit replaces the first. nyl therefore builds both, and
+uses a copy of the edited kustomization if they differ.
 """
 
 import posixpath
@@ -26,6 +30,7 @@ _BUILD = re.compile(
     r"((/bin/)?(ba)?sh -c )?kustomize build( \.| --enable-helm| --load-restrictor[ =]LoadRestrictionsNone)*"
 )
 _IMAGE = re.compile(r"(?:([^=]*)=)?((?:[^@]*/)?[^:@]*)(?::([^@]*))?(?:@(.*))?", re.DOTALL)
+"""Splits `[name=]newName[:tag][@digest]`, such as `api=example.com/api:v2`."""
 _PATH_FIELDS = re.compile(
     "resources|bases|components|crds|configurations|generators|transformers|validators|patchesStrategicMerge"
     "|path|files|envs?|valuesFile|additionalValuesFiles|chartHome"
@@ -60,7 +65,7 @@ def is_kustomize_build(command: str) -> bool:
 
 
 def plugin_command(name: str, files: Mapping[str, bytes]) -> str | None:
-    """Return a plugin's commands from its manifest or the argo-cd chart's values, if all definitions agree."""
+    """Return a plugin's `init` and `generate` commands as one string, or None unless `files` define exactly one."""
     commands: set[str] = set()
     for data in files.values():
         if name.encode() in data and b"generate" in data:
@@ -87,6 +92,7 @@ def _plugin_definitions(name: str, value: Any) -> Iterator[dict[str, Any]]:
     """Search YAML data at any depth for a plugin's definitions, which are mappings with a `generate` key."""
     children: Iterable[Any] = ()
     if isinstance(value, str) and name in value and "generate:" in value and "\n" in value:
+        # A string can embed YAML, as in a ConfigMap.
         children = [item for item in _documents_if_valid(value.encode()) if not isinstance(item, str)]
     elif isinstance(value, list):
         children = value
@@ -127,7 +133,10 @@ def _equivalent_kustomization(
 
 
 def _relocated(value: Any, field: str, base: str, directory: str, checkout: Checkout) -> Any:
-    """Prefix the paths in a kustomization of `directory` with `base`."""
+    """Rewrite a kustomization of `directory` for use elsewhere: `app.yaml` becomes `<base>/app.yaml`.
+
+    `field` is the key under which `value` appears. A value that is not an existing path, such as a URL, is kept.
+    """
     if isinstance(value, dict):
         return {key: _relocated(item, key, base, directory, checkout) for key, item in value.items()}
     if isinstance(value, list):
@@ -199,7 +208,7 @@ def _replicas(original: Mapping[str, Any], options: KustomizeOptions) -> list[di
 
 
 def _images(original: Mapping[str, Any], images: list[str]) -> list[dict[str, Any]]:
-    """Replace the entries of images written as `[name=]newName[:tag][@digest]`. `*` keeps the previous part."""
+    """Return the kustomization's `images` with the overrides in `images`, or [] if there is no override."""
     entries = _by_name(original, "images")
     for image in images:
         name, new_name, tag, digest = _IMAGE.findall(image)[0]

@@ -1,4 +1,8 @@
-"""Determine the type of each source of an Application as Argo CD does, and convert it."""
+"""Determine the type of each source of an Application as Argo CD does, and add it to the Release being built.
+
+`add_sources` is the entry point. A Helm source becomes a HelmChart document, and a Kustomize source a Kustomize
+document. A directory of plain manifests becomes a glob in `spec.includeRaw`, such as `/apps/api/*.yaml`.
+"""
 
 import posixpath
 import re
@@ -38,6 +42,7 @@ def add_sources(draft: Draft, access: SourceAccess) -> None:
             if source.plugin is not None or source.kustomize or source.directory:
                 raise NotConvertible(f"Argo CD does not render {source.url} as a Helm chart.")
             add_chart(draft, source, None, access)
+        # In `spec.sources`, an entry without a path has no manifests. Other sources can read values files from it.
         elif source.path or not application.spec.sources:
             checkout = access.checkout(source)
             _add_git_source(draft, _with_override_files(draft, source, checkout), checkout, access)
@@ -93,7 +98,10 @@ def _require_kustomize_plugin(plugin: Mapping[str, Any], access: SourceAccess) -
 def _with_override_files(
     draft: Draft, source: DeclaredApplicationSource, checkout: Checkout
 ) -> DeclaredApplicationSource:
-    """Merge the files in which Argo CD Image Updater and other tools override a source."""
+    """Merge the `.argocd-source*.yaml` files, in which tools such as Argo CD Image Updater override a source.
+
+    The files cannot change the source's repository, path, chart or revision.
+    """
     metadata = draft.application.metadata
     merged = source
     for suffix in ("", f"-{metadata.name}", f"-{metadata.namespace}_{metadata.name}"):
@@ -128,8 +136,10 @@ def _add_directory(draft: Draft, directory: str, options: DirectoryOptions, chec
     matcher = IncludeGlobs(checkout.tree, draft.file)
     stem = f"/{prefix}**/*" if options.recurse else f"/{prefix}*"
     globs = [stem + suffix for suffix in SUFFIXES if any(path.endswith(suffix) for path in files)]
+    # The Release's file does not exist yet, so `matcher` cannot show that the glob would include it.
     contains_release = options.recurse and draft.file.startswith(prefix)
     if contains_release or files != {path for glob in globs for path in matcher.files(glob)}:
+        # Escape glob characters: `a*.yaml` becomes `a[*].yaml`.
         globs = ["/" + re.sub(r"([*?\[])", r"[\1]", path) for path in sorted(files)]
         problem = f"Only some files in /{directory} are deployed, so the Release lists them."
         draft.reviews.append(ReviewNote(problem, "add new files to `spec.includeRaw`"))

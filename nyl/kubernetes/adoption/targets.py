@@ -1,4 +1,12 @@
-"""Assign each destination cluster to an existing or new target, without changing what other targets deploy."""
+"""Choose a target for each destination cluster when `nyl discover` converts Argo CD Applications.
+
+A target (DeploymentTarget) selects groups of Releases by label, and deploys them to one Cluster. An ArgoCDInstance
+describes the Argo CD installation that syncs them. "In-cluster" is the cluster in which Argo CD itself runs.
+
+For Applications that deploy to the cluster `prod`, `choose_targets` reuses the project's target for that cluster, or
+plans a new target `prod` that selects groups labelled `target: prod`. If that would change what another target
+deploys, the choice has a `problem`.
+"""
 
 import re
 from collections import Counter
@@ -19,7 +27,7 @@ _IN_CLUSTER = Destination(server="https://kubernetes.default.svc")
 _IN_CLUSTER_NAME = "in-cluster"
 _DEFAULT_NAMESPACE = "argocd"
 _MAX_NAME = 55
-"""Leaves room for a numeric suffix."""
+"""The longest generated name. It leaves room for the number that `unique_name` appends."""
 
 
 class TargetChoice(Struct, frozen=True):
@@ -33,10 +41,11 @@ class TargetChoice(Struct, frozen=True):
     resources: tuple[Mapping[str, Any], ...] = ()
     """The resources to create. Several targets can need the same Cluster and ArgoCDInstance."""
     problem: NotConvertible | None = None
+    """Why the cluster's Applications cannot be converted."""
 
 
 def cluster_of(application: Application) -> Destination:
-    """Return an Application's cluster. Both spellings of Argo CD's own cluster give the same result."""
+    """Return an Application's cluster. The name `in-cluster` and that cluster's URL give the same result."""
     declared = application.spec.destination
     return _canonical(Destination(declared.server or None, declared.name or None))
 
@@ -44,7 +53,10 @@ def cluster_of(application: Application) -> Destination:
 def choose_targets(
     applications: Sequence[Application], declarations: Declarations, name: str | None, repository: str | None
 ) -> dict[Destination, TargetChoice]:
-    """Choose a target for each cluster. `name` comes from `--target`; `repository` is set if there is no remote."""
+    """Choose a target for each cluster. `name` comes from `--target`.
+
+    `repository` is the URL to which new targets publish, or None for the project's Git remote.
+    """
     clusters = sorted({cluster_of(application) for application in applications}, key=repr)
     namespace = _argocd_namespace(applications)
     existing = [effective_target(declarations, target) for _, target in sorted(declarations.targets.items())]
@@ -91,8 +103,10 @@ def _names_by_cluster(
     clusters: list[Destination], declarations: Declarations, requested: str | None
 ) -> dict[Destination, str]:
     """Name each cluster's target and Cluster. With several clusters, `--target eu` gives names such as `eu-prod`."""
+    # A requested name may refer to an existing target, but a derived name must be new.
     declared = (*declarations.clusters, *declarations.targets) if requested is None else ()
     names: dict[Destination, str] = {}
+    # In-cluster always gets a name, because a new ArgoCDInstance may refer to its Cluster.
     for cluster in dict.fromkeys((*clusters, _IN_CLUSTER)):
         name = _IN_CLUSTER_NAME if cluster == _IN_CLUSTER else resource_name(cluster.name or cluster.server or "")
         if requested is not None:
@@ -139,11 +153,14 @@ def _reject_if_others_change(choice: TargetChoice, existing: Sequence[EffectiveT
 
 
 class _NewTargets(Struct, frozen=True):
+    """Builds a new DeploymentTarget, and the Cluster and ArgoCDInstance that it needs unless they are declared."""
+
     declarations: Declarations
     names: Mapping[Destination, str]
     argocd_namespace: str
     repository: str | None
     has_remote_clusters: bool
+    """Whether any Application deploys to a cluster other than in-cluster."""
 
     def target(self, cluster: Destination) -> TargetChoice:
         name = self.names[cluster]
@@ -176,6 +193,7 @@ class _NewTargets(Struct, frozen=True):
         clusters = self.declarations.clusters
         for instance in instances.values():
             host = clusters.get(instance.cluster or "")
+            # An instance without `clusterRef` runs in the target's own cluster.
             runs_in_cluster = _canonical(host.destination) == _IN_CLUSTER if host else not is_remote
             if runs_in_cluster and instance.namespace == self.argocd_namespace:
                 return instance.name, []

@@ -1,4 +1,9 @@
-"""Render converted Releases before they are written, and give a conversion access to its sources."""
+"""Render the Releases that `nyl discover` converts from Argo CD Applications, before their files are written.
+
+A conversion first reads each Application's Git sources through `TrialRendering.access`. A source such as
+`{repoURL: <this repository>, targetRevision: HEAD}` is read from the working tree, and any other from a tag or commit.
+`TrialRendering.render` then renders the new Release from an `OverlaidTree`: the working tree plus the unwritten files.
+"""
 
 import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -66,7 +71,7 @@ class OverlaidTree:
 
 
 class TrialRendering(Struct, frozen=True, dict=True):
-    """The sources of a set of Applications."""
+    """Opens the Applications' Git sources, and renders Releases from files in memory."""
 
     session: RenderSession
     applications: Sequence[Application]
@@ -78,7 +83,11 @@ class TrialRendering(Struct, frozen=True, dict=True):
 
     @cached_property
     def assumed_url(self) -> str | None:
-        """The source URL that stands for this repository in a fork or copy, whose remote matches no Application."""
+        """Guess the URL under which the Applications know this repository, as when it is a fork or copy.
+
+        The guess is the most common source URL whose files exist here. The result is None if there is no such URL, or
+        if a source has the URL of the project's remote, so that no guess is needed.
+        """
         sources = [source for item in self.applications for source in item.sources if not source.chart]
         remote = _comparable(self.remote_url or "")
         if any(_comparable(source.url) == remote for source in sources):
@@ -91,7 +100,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
 
     @property
     def access(self) -> SourceAccess:
-        """The effects for `add_sources`."""
+        """The functions with which a conversion opens Git sources, builds kustomizations and looks up plugins."""
         return SourceAccess(
             self._checkout, self._build_kustomization, lambda name: plugin_command(name, self._yaml_files)
         )
@@ -101,7 +110,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
         return _comparable(url) == _comparable(self.assumed_url or self.remote_url or "")
 
     def render(self, release: ReleaseDocument, files: Mapping[str, bytes], cluster: Cluster | None) -> FreshRelease:
-        """Render a Release from `files`, allowing any namespace. Raises NylError."""
+        """Render a Release as if `files` were in the working tree, allowing any namespace. Raises NylError."""
         tree = OverlaidTree(self.session.tree, files)
         job = ReleaseJob(
             address=ReleaseAddress("", release.name),
@@ -122,12 +131,14 @@ class TrialRendering(Struct, frozen=True, dict=True):
 
     @cached_property
     def _worktree_revisions(self) -> set[str]:
-        """The revisions that the working tree stands for: the default branch and the current one."""
+        """The values of `targetRevision` that are read from the working tree: the default and current branches."""
         repository = self.session.repository
         remote = f"refs/remotes/{remote_name(repository)}/"
         current = self._symbolic_ref("HEAD").removeprefix("refs/heads/")
         default = self._symbolic_ref(f"{remote}HEAD").removeprefix(remote)
         revisions = {"", "HEAD", current, default}
+        # A copy of a repository can have another name for the default branch. `main` and `master` therefore count as
+        # the default branch if it is unknown, or if the remote has no branch with that name.
         for name in ("main", "master"):
             if not default or repository.resolve(remote + name) is None:
                 revisions.add(name)
@@ -138,7 +149,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
         return self.session.repository.git("symbolic-ref", "-q", ref).stdout.decode(errors="replace").strip()
 
     def _has_files(self, source: DeclaredApplicationSource) -> bool:
-        """Check whether this repository has a source's directory, or the values files that refer to it."""
+        """Check whether the working tree has a source's directory, or a values file that is read from the source."""
         prefix = f"${source.ref}/"  # `$values/prod.yaml` is read from the source that has `ref: values`.
         helm_options = (item.helm for application in self.applications for item in application.sources if item.helm)
         for options in helm_options:
@@ -149,6 +160,7 @@ class TrialRendering(Struct, frozen=True, dict=True):
         return any(self.session.tree.under(directory))
 
     def _checkout(self, source: DeclaredApplicationSource) -> Checkout:
+        """Open a source's files. A branch other than the working tree's is rejected, because it is not reproducible."""
         url = source.url
         revision = source.target_revision
         if self.is_own(url) and revision.removeprefix("refs/heads/") in self._worktree_revisions:

@@ -1,4 +1,15 @@
-"""Generate and name a catalog's AppProjects and its Applications for Releases, dedicated Namespaces and itself."""
+"""Generate the catalog: the Argo CD Applications and AppProjects that deploy a target's rendered manifests.
+
+A target publishes groups of Releases to a Git branch, for one cluster. The catalog is a directory on that branch with:
+
+- an `application` for each Release, named by `ApplicationNames`, which syncs the Release's directory;
+- a `namespace_application` for each Namespace whose owner is `Dedicated`, and thus not a Release;
+- an `app_project` for each group whose AppProject nyl manages;
+- the `catalog_application`, a parent that syncs the catalog directory, including its own manifest.
+
+The caller applies each Release's overrides, and then `with_matching_diff` if the group defaults to server-side apply.
+Finally, `unique_objects` removes duplicates, such as an AppProject that two groups share.
+"""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -31,13 +42,14 @@ if TYPE_CHECKING:
 
 _API_VERSION = "argoproj.io/v1alpha1"
 ANNOTATION = "argocd.argoproj.io/sync-options"
-"""Sets sync options on an individual resource."""
+"""The annotation that sets sync options, such as `Prune=false`, on an individual resource."""
 COMPARE_OPTIONS = "argocd.argoproj.io/compare-options"
 DEFAULT_SYNC_OPTIONS = ("ApplyOutOfSyncOnly=true", "ServerSideApply=true")
 """Default options of a catalog Application, and of a group that does not set `syncDefaults`."""
 _SYNC_OPTIONS = {
     SyncDefaults.SERVER_SIDE: DEFAULT_SYNC_OPTIONS,
-    # Argo CD deletes an empty `syncPolicy` from an Application, which would leave the catalog OutOfSync.
+    # These are Argo CD's defaults. They are written out so that `syncPolicy` is never empty: Argo CD would delete the
+    # empty field from the live Application, which would leave the catalog OutOfSync.
     SyncDefaults.ARGOCD: ("ApplyOutOfSyncOnly=false", "ServerSideApply=false"),
 }
 _IGNORED_GENERATIONS = {
@@ -45,7 +57,11 @@ _IGNORED_GENERATIONS = {
     "kind": "*",
     "jsonPointers": ["/metadata/generation", "/metadata/annotations/deprecated.daemonset.template.generation"],
 }
-"""A dry run increments these for any difference, even one that the user's `ignoreDifferences` covers."""
+"""An `ignoreDifferences` rule for Applications that Argo CD compares with a server-side dry run.
+
+The dry run increments an object's generation for any difference. Without this rule, even a field that the user ignores
+would leave the Application OutOfSync.
+"""
 _FINALIZER = "resources-finalizer.argocd.argoproj.io"
 _POLICY_OPTION_VALUES = {ResourcePolicy.CONFIRM: "confirm", ResourcePolicy.RETAIN: "false"}
 _FINALIZERS = {
@@ -115,7 +131,8 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     if name is None:
         return None
     prune_policy = ResourcePolicy(settings.get("selfPrunePolicy", ResourcePolicy.CONFIRM))
-    # The catalog contains itself, so a finalizer would wait for itself after deleting every workload.
+    # `Orphan` adds no finalizer. This Application is one of its own resources, so with a finalizer, deleting it would
+    # delete every workload and then wait for its own deletion.
     deletion = ApplicationDeletionPolicy(settings.get("applicationDeletionPolicy", ApplicationDeletionPolicy.ORPHAN))
     metadata = {
         "name": checked_name(name, f"the catalog Application of DeploymentTarget {target.name}", target.location),
@@ -136,9 +153,10 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
 
 
 def app_project(context: CatalogContext, group: ApplicationGroup) -> Manifest | None:
-    """Build a group's AppProject, or return None if it is external or Argo CD's `default`.
+    """Build a group's AppProject, or return None if it is managed outside nyl or is Argo CD's `default`.
 
-    Raises NYL-RESOURCE-INVALID if a template allows no namespace or a definition does not match the instance.
+    Raises NYL-RESOURCE-INVALID if `projectTemplate` allows no namespace, or if `projectRef` refers to a definition that
+    is unknown or is not an AppProject in Argo CD's namespace.
     """
     if context.target.copy_of:  # The target is a preview's copy. An administrator creates the previews' AppProject.
         return None
@@ -158,7 +176,7 @@ def destination(cluster: Destination) -> dict[str, str]:
 
 
 def synthesized(kind: str, metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location) -> Manifest:
-    """Build an Argo CD object with a provenance comment, omitting empty metadata fields."""
+    """Build an Argo CD object without empty metadata fields. `origin` appears in a comment in the published file."""
     value = {
         "apiVersion": _API_VERSION,
         "kind": kind,
@@ -180,7 +198,7 @@ def unique_objects(manifests: Iterable[Manifest]) -> tuple[list[Manifest], list[
 
 
 def merged_options(options: Iterable[str], others: Iterable[str]) -> list[str]:
-    """Merge options in order. `others` replace options with the same key."""
+    """Merge `Name=value` options in order. One in `others` replaces one in `options` with the same name."""
     by_key = {_option_name(option): option for option in options}
     by_key |= {_option_name(option): option for option in others}
     return list(by_key.values())
@@ -192,7 +210,7 @@ def finalizers(policy: ApplicationDeletionPolicy) -> list[str]:
 
 
 def policy_options(**policies: ResourcePolicy) -> list[str]:
-    """Convert policies, such as `Prune=ResourcePolicy.CONFIRM`, to sync options."""
+    """Convert policies to sync options: `Prune=ResourcePolicy.CONFIRM` becomes `["Prune=confirm"]`."""
     return [
         f"{name}={_POLICY_OPTION_VALUES[policy]}"
         for name, policy in policies.items()
@@ -212,10 +230,11 @@ def split_options(annotation: object) -> list[str]:
 
 
 def with_matching_diff(application: Manifest) -> Manifest:
-    """Make an Application that uses server-side apply compare its objects with a dry run of that apply.
+    """Turn on Argo CD's server-side diff for an Application that uses server-side apply.
 
-    Argo CD otherwise reports defaults inside lists, such as those of `volumeClaimTemplates`, as OutOfSync forever.
-    Compare options that the Application already has take precedence.
+    Argo CD then compares each live object with a dry run of the apply. Its local diff would report defaults inside
+    lists, such as those of `volumeClaimTemplates`, as OutOfSync forever. Compare options that the Application already
+    has take precedence.
     """
     metadata = application.value["metadata"]
     spec = application.value["spec"]
@@ -223,10 +242,11 @@ def with_matching_diff(application: Manifest) -> Manifest:
         return application
     rules = spec.get("ignoreDifferences") or []
     options = [
-        # Argo CD drops another manager's fields from the live object but not from the dry run, so they would differ.
+        # A `managedFieldsManagers` rule needs the local diff. Argo CD drops the ignored manager's fields from the live
+        # object but not from the dry run, so the two would differ.
         "ServerSideDiff=false" if _ignores_managers(rules) else "ServerSideDiff=true",
-        # Argo CD treats every field that the manifest does not set as a webhook's. Without this option, it would
-        # ignore a removed field that returns to its default, and never apply the removal.
+        # Without this option, Argo CD attributes every field that the manifest does not set to a webhook, and ignores
+        # it. If you removed a field that has a default, Argo CD would see no difference and never apply the removal.
         "IncludeMutationWebhook=true",
     ]
     metadata = {**metadata, "annotations": with_options(metadata.get("annotations") or {}, options, COMPARE_OPTIONS)}
@@ -312,7 +332,7 @@ def catalog_prunes(target: DeploymentTarget, argocd: ArgoCDInstance) -> bool:
 
 
 def _ignores_managers(rules: object) -> bool:
-    """Check whether `ignoreDifferences` selects fields by their manager. An override can have any type."""
+    """Check whether `ignoreDifferences` selects fields by manager. A Release's override may set it to any type."""
     if not isinstance(rules, list):
         return False
     return any(isinstance(rule, Mapping) and rule.get("managedFieldsManagers") for rule in rules)

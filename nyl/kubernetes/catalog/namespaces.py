@@ -1,4 +1,15 @@
-"""Determine the owners of a target's Namespaces and which Namespaces to generate."""
+"""Decide which Namespaces nyl generates for a target (one cluster's groups of Releases), and who owns each.
+
+Suppose that the Releases `api` and `worker` both deploy to `shop`. Only one Argo CD Application may contain that
+Namespace, so their groups declare its owner in `spec.sharedNamespaces`: a Release, a `Dedicated` Application, or
+`External` for a Namespace that is managed outside nyl. `managed_namespaces` uses the first case that applies:
+
+1. A Release's own manifests define the Namespace. nyl generates none.
+2. The groups declare an owner. nyl generates the Namespace for a `Dedicated` Application, or for a Release whose group
+   has `namespace.create` enabled.
+3. Exactly one Release uses the namespace and has `namespace.create` enabled in its group. That Release is the owner.
+   Several such Releases are an error.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
@@ -18,7 +29,7 @@ from nyl.kubernetes.model.resources import (
 )
 
 BOOTSTRAP = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
-"""Namespaces that every cluster has: External, unless declared otherwise."""
+"""Namespaces that every cluster has. nyl generates one of them only if a group declares its owner."""
 
 
 class NamespaceUser(Struct, frozen=True):
@@ -30,15 +41,15 @@ class NamespaceUser(Struct, frozen=True):
     namespaces: tuple[str, ...]
     """The destination first, then the additional ones."""
     authored: Mapping[str, str] = {}
-    """Name -> `file:line` of each Namespace defined in the bundle."""
+    """Name -> `file:line` of each Namespace that the Release's own manifests define."""
 
 
 class ManagedNamespace(Struct, frozen=True):
-    """A Namespace that nyl generates because no bundle defines it."""
+    """A Namespace that nyl generates because no Release defines it."""
 
     name: str
     group: ApplicationGroup
-    """The group whose policy applies."""
+    """The group whose `spec.namespace` determines whether Argo CD may prune or delete the Namespace."""
     owner: ReleaseAddress | None
     """None if the Namespace has a dedicated directory and Application."""
     location: Location
@@ -63,8 +74,10 @@ def managed_namespaces(
 ) -> tuple[ManagedNamespace, ...]:
     """Return the Namespaces to generate for a target's enabled groups, sorted by name.
 
-    `target` is the target's name if the project has previews. Raises NYL-NAMESPACE-OWNER if groups disagree on an
-    owner, if the owner does not use the namespace, or if a bundle defines a Namespace that it does not own.
+    `target` only affects the fix that an error suggests. Pass the target's name if the project has previews.
+
+    Raises NYL-NAMESPACE-OWNER if a shared namespace has no owner, if groups disagree on the owner, if the owner does
+    not use the namespace, or if a Release defines a Namespace that it does not own.
     """
     by_name: dict[str, list[NamespaceUser]] = {}
     for user in users:
@@ -93,6 +106,7 @@ class _Ownership(Struct, frozen=True):
     target: str | None
 
     def managed(self) -> ManagedNamespace | None:
+        """Return the Namespace to generate, if any, by the three cases in the module's docstring."""
         declared = self._declared_owner()
         author = next((user for user in self.users if self.name in user.authored), None)
         if author is not None:
@@ -117,6 +131,7 @@ class _Ownership(Struct, frozen=True):
         owner = first.group.shared_namespaces[self.name]
         for user in self.users:
             other_owner = user.group.shared_namespaces.get(self.name)
+            # A group may omit the declaration only if it would not generate the Namespace itself.
             would_generate = user.group.namespace.create and self.name in user.namespaces
             may_omit = other_owner is None and not would_generate
             if other_owner != owner and not may_omit:
@@ -226,7 +241,7 @@ def _describe_owner(owner: NamespaceOwner) -> str:
 
 
 def authored_namespaces(identities: Iterable[tuple[ObjectIdentity | None, str]]) -> Iterator[tuple[str, str]]:
-    """Yield the name and origin of each Namespace among the objects."""
+    """Yield the name and `file:line` of each Namespace among a Release's objects, for `NamespaceUser.authored`."""
     for identity, origin in identities:
         if identity is not None and (identity.group, identity.kind) == ("", "Namespace"):
             yield identity.name, origin

@@ -1,7 +1,11 @@
-"""Apply a Release's `applicationOverride`, and check Applications against their AppProjects.
+"""Customize the Argo CD Applications that nyl generates, and check them against their AppProjects.
 
-Groups allow overrides with dotted globs, such as `metadata.annotations."example.com/*"` and `spec.info.**`. A violation
-of an AppProject is only a warning, because Argo CD's global projects can grant permissions that nyl cannot see.
+`customized` merges a Release's `applicationOverride`, such as `{metadata: {labels: {team: web}}}`, into its
+Application. The Release's group must allow each field with a dotted glob, such as `metadata.labels.*`, `spec.info.**`
+or, for a key that contains dots, `metadata.annotations."example.com/*"`.
+
+`permission_warnings` checks the finished Applications, using `violations`. A violation is only a warning, because
+Argo CD's global projects can grant permissions that nyl cannot see.
 """
 
 import re
@@ -20,7 +24,9 @@ from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseCustomization
 
 _SEGMENT = re.compile(r'"([^"]+)"|([^."]+)')
+"""One segment of a dotted glob, with or without quotes."""
 _GLOBSTAR = None
+"""Represents `**` in a parsed glob, whose other segments are regular expressions."""
 _Path = tuple[str, ...]
 _ADDED_OPTIONS: _Path = ("spec", "syncPolicy", "+syncOptions")
 _PROTECTED: tuple[_Path, ...] = (
@@ -48,6 +54,8 @@ _DEFAULT_PROJECT: _Data = {
 
 
 class _Change(Struct, frozen=True):
+    """One leaf of an override: a scalar, a list or an empty mapping."""
+
     path: _Path
     value: Any
 
@@ -138,7 +146,7 @@ def _is_protected(change: _Change) -> bool:
 
 
 def _nested_paths(value: Any, parent: _Path) -> Iterator[_Path]:
-    """Yield the paths inside a value, because a list is replaced as a whole."""
+    """Yield the paths inside a list, such as `spec.info.0.name`. Setting the list sets them too."""
     if not isinstance(value, list | Mapping):
         return
     items = enumerate(value) if isinstance(value, list) else value.items()
@@ -192,6 +200,7 @@ def _segment_regex(segment: str) -> str:
 
 
 def _matches(pattern: tuple[re.Pattern[str] | None, ...], path: tuple[str, ...]) -> bool:
+    # `**` can match any number of keys, so track every position in the pattern that the keys so far can reach.
     positions = _skip_globstars(pattern, {0})
     for key in path:
         next_positions = set()
@@ -206,6 +215,7 @@ def _matches(pattern: tuple[re.Pattern[str] | None, ...], path: tuple[str, ...])
 
 
 def _skip_globstars(pattern: tuple[re.Pattern[str] | None, ...], positions: set[int]) -> set[int]:
+    """Add the positions that follow a `**`, which may also match no key."""
     reachable = set(positions)
     for position in positions:
         while position < len(pattern) and pattern[position] is _GLOBSTAR:
@@ -217,9 +227,10 @@ def _skip_globstars(pattern: tuple[re.Pattern[str] | None, ...], positions: set[
 def permission_warnings(
     catalog: Collection[Manifest], argocd_namespace: str, objects_in: Callable[[str], Iterable[ObjectIdentity]]
 ) -> Iterator[Diagnostic]:
-    """Warn about each Application that its project forbids. External projects are skipped.
+    """Warn about each generated Application in `catalog` that its AppProject forbids.
 
-    `objects_in` lists the objects under a source path. Those without a namespace must be cluster-scoped.
+    An Application is skipped if its project is neither in `catalog` nor `default`. `objects_in` lists the objects under
+    an Application's source path. An object without a namespace is treated as cluster-scoped.
     """
     projects = {"default": (_DEFAULT_PROJECT, "as installed by Argo CD")}
     for manifest in catalog:
@@ -247,7 +258,10 @@ def permission_warnings(
 def violations(
     project: _Data, application: Manifest, argocd_namespace: str, objects: Collection[ObjectIdentity]
 ) -> Iterator[tuple[str, str]]:
-    """Yield each violation with the project field that causes it."""
+    """Yield everything that an AppProject's spec forbids the Application to use, with the field that forbids it.
+
+    An example is `("kind Namespace", "clusterResourceWhitelist")`.
+    """
     spec = application.value["spec"]
     own_namespace = application.identity.namespace
     if own_namespace != argocd_namespace and not _permits(_entries(project, "sourceNamespaces", str), own_namespace):
@@ -268,7 +282,10 @@ def violations(
 
 
 def _permits(patterns: Collection[str], value: str) -> bool:
-    """Match globs. `!glob` denies its matches and permits the rest. `/regex/` and `{a,b}` are assumed to match."""
+    """Check whether an AppProject's patterns permit a value. `!glob` denies its matches and permits the rest.
+
+    nyl does not evaluate `/regex/` and `{a,b}`, and assumes that they match.
+    """
     if any(fnmatchcase(value, pattern[1:]) for pattern in patterns if pattern.startswith("!")):
         return False
     return any(pattern.startswith(("!", "/")) or "{" in pattern or fnmatchcase(value, pattern) for pattern in patterns)
@@ -285,7 +302,10 @@ def _normalized_url(url: str) -> str:
 
 
 def _may_be_cluster(entry: _Data, destination: _Data) -> bool:
-    """Only Argo CD can map cluster names to servers, so an entry of the other form may match."""
+    """Check whether an entry of the project's `destinations` may refer to the Application's cluster.
+
+    If one has a `name` and the other a `server`, they are assumed to match, because only Argo CD can compare them.
+    """
     return any(
         key not in destination or _permits([str(entry[key])], destination[key])
         for key in ("server", "name")
@@ -294,10 +314,11 @@ def _may_be_cluster(entry: _Data, destination: _Data) -> bool:
 
 
 def _denying_list(project: _Data, obj: ObjectIdentity) -> str | None:
-    """Without a whitelist, all namespaced kinds are permitted, but no cluster-scoped ones."""
+    """Return the whitelist or blacklist field that forbids the object, if any."""
     scope = "namespace" if obj.namespace else "cluster"
     allowed = f"{scope}ResourceWhitelist"
     denied = f"{scope}ResourceBlacklist"
+    # Without a whitelist, Argo CD permits all namespaced kinds, but no cluster-scoped ones.
     is_unrestricted = obj.namespace and project.get(allowed) is None
     if not (is_unrestricted or _is_listed(project, allowed, obj)):
         return allowed
