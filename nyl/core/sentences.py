@@ -37,7 +37,7 @@ class Clauses(Sentence):
 
     def __new__(cls, *clauses: object) -> Self:
         """Join the clauses, including those of other lists."""
-        return super().__new__(cls, *(each for clause in clauses for each in clauses_of(clause)))
+        return super().__new__(cls, *(inner for clause in clauses for inner in clauses_of(clause)))
 
 
 @dataclass(frozen=True)
@@ -95,7 +95,7 @@ class CommandLine:
         for option, value in self.options:
             if value is None:
                 words.append(f"--{option}")
-            elif (self.name, option) == ("promote", "path"):  # a positional argument, but an input in workflows
+            elif (self.name, option) == ("promote", "path"):  # a named input in workflows, but positional here
                 words.append(value)
             else:
                 words.append(f"--{option} {value}")
@@ -126,7 +126,7 @@ class CommandLine:
             elif isinstance(value, str):
                 added.append((option, value))
             else:
-                added += [(option, each) for each in value]
+                added += [(option, item) for item in value]
         return replace(self, options=(*self.options, *added))
 
 

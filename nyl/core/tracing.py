@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from nyl.core.masking import Masker
 
-_SENSITIVE = (
+_SENSITIVE_WORD = (
     r"(?:passw(?:or)?d|passphrase|secret|token|creds|credentials?|authorization|extraheader"
     r"|(?:api|access|private)[-_]?key)"
 )
-_ASSIGNMENT = rf"""{_SENSITIVE}[\w-]*["']?\s*[=:]"""
-_OPTION = rf"-[\w-]*{_SENSITIVE}"
+_SENSITIVE_ASSIGNMENT = rf"""{_SENSITIVE_WORD}[\w-]*["']?\s*[=:]"""  # `password=` or `token_id":`
+_SENSITIVE_OPTION = rf"-[\w-]*{_SENSITIVE_WORD}"  # `--client-secret`
 _VALUE = r"""(?:authorization: *)?(?:(?:basic|bearer|token) +)?(?:"(?:[^"\\]|\\.)*"|'[^']*'|\S+)"""
 
 _write: Callable[[str], None] | None = None
@@ -61,7 +61,7 @@ def hide_values(values: Iterable[str]) -> None:
 
 def hide_credentials(variables: Mapping[str, str]) -> None:
     """Mask the values of the variables with credential-like names in the rest of the trace."""
-    _secrets.update([value for name, value in variables.items() if re.search(f"(?i){_SENSITIVE}$", name)])
+    _secrets.update([value for name, value in variables.items() if re.search(f"(?i){_SENSITIVE_WORD}$", name)])
 
 
 @contextmanager
@@ -89,8 +89,9 @@ def trace_command(argv: Sequence[str], variables: Mapping[str, str]) -> None:
     words = []
     # Mask before quoting, which would change how a secret is spelt.
     for previous, argument in zip(("", *argv), map(str, argv), strict=False):
-        word = MASK if re.fullmatch(f"(?i){_OPTION}", str(previous)) else _masked(argument, masker)
-        word = re.sub(f"(?is)({_ASSIGNMENT}).+", rf"\1{MASK}", word)
+        follows_sensitive_option = re.fullmatch(f"(?i){_SENSITIVE_OPTION}", str(previous))
+        word = MASK if follows_sensitive_option else _masked(argument, masker)
+        word = re.sub(f"(?is)({_SENSITIVE_ASSIGNMENT}).+", rf"\1{MASK}", word)
         words.append(shlex.quote(word) if word.isprintable() else repr(word))
     write(" ".join(words))
 
@@ -103,8 +104,8 @@ def trace_error(message: str, label: str = "") -> None:
     from nyl.core.masking import MASK
 
     text = _masked(message, _masker())
-    # Unlike an argument, a message continues after the value. "secrets: " is prose, and precedes a cause.
-    text = re.sub(rf"(?i)(?!secrets: )({_ASSIGNMENT} *|(?<![\w-]){_OPTION} +){_VALUE}", rf"\1{MASK}", text)
+    before_value = rf"(?!secrets: )({_SENSITIVE_ASSIGNMENT} *|(?<![\w-]){_SENSITIVE_OPTION} +)"
+    text = re.sub(f"(?i){before_value}{_VALUE}", rf"\1{MASK}", text)
     write(f"error {label}: {text}" if label else f"error: {text}")
 
 

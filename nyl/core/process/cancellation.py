@@ -37,7 +37,7 @@ class CancellationToken:
         self.second_signal = signal.SIGTERM
         """The signal forwarded once `hurried` is set."""
 
-        self._requests = count()
+        self._call_counter = count()
 
     @property
     def cancelled(self) -> bool:
@@ -47,8 +47,8 @@ class CancellationToken:
     def cancel(self, number: int = signal.SIGTERM) -> None:
         """Forward a signal to running tools, sending SIGHUP as SIGTERM. A second call ends their grace period."""
         forwarded = signal.SIGINT if number == signal.SIGINT else signal.SIGTERM
-        # A second signal's handler can interrupt this call before it sets the flag.
-        if next(self._requests):
+        earlier_calls = next(self._call_counter)
+        if earlier_calls:
             self.second_signal = forwarded
             self.hurried.raise_()
             return
@@ -92,10 +92,10 @@ class WorkerPool:
     def __init__(self, size: int) -> None:
         self._size = size
         self._threads: ThreadPoolExecutor | None = None
-        self._finished: SimpleQueue[Future[Any]]
-        self._owners: dict[Future[Any], str] = {}
-        """The job of each task that is queued, running or not yet collected."""
-        self._current = ""
+        self._finished_tasks: SimpleQueue[Future[Any]]  # created together with `_threads`
+        self._job_of_task: dict[Future[Any], str] = {}
+        """The job's name for each task that is queued, running, or finished but not yet passed to its job."""
+        self._current_job = ""
 
     def run(
         self,
@@ -111,21 +111,21 @@ class WorkerPool:
         unstarted = {name: jobs.keys() & (needs or {}).get(name, ()) for name in jobs}
         try:
             while len(results) < len(jobs):
-                self._current, finished = self._next(unstarted, results.keys())
+                self._current_job, finished_task = self._next_job(unstarted, results.keys())
                 try:
-                    if self._current not in results:
-                        jobs[self._current].send(finished)
+                    if self._current_job not in results:
+                        jobs[self._current_job].send(finished_task)
                 except StopIteration as end:
-                    results[self._current] = end.value
+                    results[self._current_job] = end.value
             return {name: results[name] for name in jobs}
         except BaseException:
-            if self._owners and cancellation is not None and not cancellation.cancelled:
+            if self._job_of_task and cancellation is not None and not cancellation.cancelled:
                 cancellation.cancel()
             raise
         finally:
             threads = self._threads
             self._threads = None
-            self._owners = {}
+            self._job_of_task = {}
             if threads is not None:
                 threads.shutdown(cancel_futures=True)
             for job in jobs.values():
@@ -148,22 +148,23 @@ class WorkerPool:
         known = set(names)
         sorter = TopologicalSorter({name: needs[name] & known if needs else () for name in known})
         sorter.prepare()
-        tasks: dict[Future[T], str] = {}
+        name_of: dict[Future[T], str] = {}
         while sorter.is_active():
             for name in sorted(sorter.get_ready()):
-                tasks[self._submit(task_of(name))] = name
-            sorter.done(tasks[(yield)])
-        return {tasks[task]: task.result() for task in sorted(tasks, key=tasks.__getitem__)}
+                name_of[self._submit(task_of(name))] = name
+            finished_task = yield
+            sorter.done(name_of[finished_task])
+        return {name_of[task]: task.result() for task in sorted(name_of, key=name_of.__getitem__)}
 
-    def _next(self, unstarted: dict[str, set[str]], done: Set[str]) -> "tuple[str, Future[Any] | None]":
-        """Take a job that can start, or else wait for a task and return it with its job."""
-        if len(self._owners) < self._size:
+    def _next_job(self, unstarted: dict[str, set[str]], done: Set[str]) -> "tuple[str, Future[Any] | None]":
+        """Return `(job, None)` if a job can start. Otherwise wait for a task to finish, and return `(job, task)`."""
+        if len(self._job_of_task) < self._size:
             for name, needs in unstarted.items():
                 if needs <= done:
                     del unstarted[name]
                     return name, None
-        task = self._finished.get()
-        return self._owners.pop(task), task
+        task = self._finished_tasks.get()
+        return self._job_of_task.pop(task), task
 
     def _submit(self, work: Callable[[], T]) -> "Future[T]":
         if self._threads is None:
@@ -171,10 +172,10 @@ class WorkerPool:
             from queue import SimpleQueue
 
             self._threads = ThreadPoolExecutor(self._size, thread_name_prefix="nyl-slot")
-            self._finished = SimpleQueue()
+            self._finished_tasks = SimpleQueue()
         task = self._threads.submit(work)
-        self._owners[task] = self._current
-        task.add_done_callback(self._finished.put)
+        self._job_of_task[task] = self._current_job
+        task.add_done_callback(self._finished_tasks.put)
         return task
 
 

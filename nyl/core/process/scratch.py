@@ -20,15 +20,15 @@ from nyl.core.process.cancellation import Background
 from nyl.core.system import try_lock
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-_TRIES = 3
-"""Attempts to create a directory, since a concurrent cleanup can remove it before it is locked."""
+_CREATE_ATTEMPTS = 3
+"""Another process's `sweep` can remove a new directory before it is locked, so creating one may need a retry."""
 _MAX_TMPDIR_BYTES = 71
 """A socket's path is limited to 103 bytes on macOS, and Python's multiprocessing adds 32 to TMPDIR."""
 _SHORT_PLACE = Path("/tmp")
 
-_guard = threading.Lock()
-_held: dict[Path, int] = {}
-"""This process's directories and their lock descriptors."""
+_descriptors_mutex = threading.Lock()
+_lock_descriptors: dict[Path, int] = {}
+"""The open descriptor that holds the lock, for each of this process's directories."""
 _links: dict[Path, Path] = {}
 """The links that `short_path` created, by their target. Each is in a temporary directory of its own."""
 
@@ -48,7 +48,7 @@ def short_path(path: Path) -> Path:
     disk that the user chose. The link is removed with the temporary directory.
     """
     folder = path.parent
-    if len(os.fsencode(path)) <= _MAX_TMPDIR_BYTES or folder not in _held:
+    if len(os.fsencode(path)) <= _MAX_TMPDIR_BYTES or folder not in _lock_descriptors:
         return path
     with suppress(OSError):
         if folder not in _links:
@@ -59,17 +59,17 @@ def short_path(path: Path) -> Path:
 
 
 def _make_folder(what: str, parent: Path) -> Path:
-    place = _real_path(parent)
-    start_sweep(place)
-    for _ in range(_TRIES):
-        folder = Path(tempfile.mkdtemp(prefix=f"nyl-{what}-{_machine_id()}-", dir=place))
+    real_parent = _real_path(parent)
+    start_sweep(real_parent)
+    for _ in range(_CREATE_ATTEMPTS):
+        folder = Path(tempfile.mkdtemp(prefix=f"nyl-{what}-{_machine_id()}-", dir=real_parent))
         descriptor = _lock_directory(folder)
         if descriptor is not None:
-            with _guard:
-                _held[folder] = descriptor
+            with _descriptors_mutex:
+                _lock_descriptors[folder] = descriptor
             return folder
         shutil.rmtree(folder, ignore_errors=True)
-    return Path(tempfile.mkdtemp(prefix=f"nyl-{what}-", dir=place))  # Without the ID, cleanup skips it.
+    return Path(tempfile.mkdtemp(prefix=f"nyl-{what}-", dir=real_parent))
 
 
 def drop_folder(folder: Path) -> None:
@@ -79,15 +79,15 @@ def drop_folder(folder: Path) -> None:
     try:
         remove_tree(folder)
     finally:
-        with _guard:
-            descriptor = _held.pop(folder, None)
+        with _descriptors_mutex:
+            descriptor = _lock_descriptors.pop(folder, None)
         if descriptor is not None:
             os.close(descriptor)
 
 
 def remove_tree(folder: Path) -> None:
     """Remove a directory, including read-only contents. Skip entries that cannot be deleted."""
-    shutil.rmtree(folder, onerror=partial(_unlock_and_retry, folder))
+    shutil.rmtree(folder, onerror=partial(_make_writable_and_retry, folder))
 
 
 @contextmanager
@@ -102,9 +102,13 @@ def scratch_folder(what: str) -> Iterator[Path]:
 
 def inherited_locks(*paths: Path) -> tuple[int, ...]:
     """Return the lock descriptors of the directories that contain the paths, for a tool to inherit."""
-    places = [_real_path(path) for path in paths]
-    with _guard:
-        return tuple(fd for folder, fd in _held.items() if any(place.is_relative_to(folder) for place in places))
+    real_paths = [_real_path(path) for path in paths]
+    descriptors = []
+    with _descriptors_mutex:
+        for folder, descriptor in _lock_descriptors.items():
+            if any(path.is_relative_to(folder) for path in real_paths):
+                descriptors.append(descriptor)
+    return tuple(descriptors)
 
 
 @contextmanager
@@ -112,8 +116,8 @@ def duplicated_locks() -> Iterator[tuple[int, ...]]:
     """Provide the lock descriptors of all directories, as copies that stay valid if another thread removes one."""
     with ExitStack() as stack:
         copies = []
-        with _guard:
-            for descriptor in _held.values():
+        with _descriptors_mutex:
+            for descriptor in _lock_descriptors.values():
                 copies.append(os.dup(descriptor))
                 stack.callback(os.close, copies[-1])
         yield tuple(copies)
@@ -172,13 +176,13 @@ def _machine_id() -> str:
         return f"{zlib.crc32(os.fsencode(os.uname().nodename)):08x}"[:6]
 
 
-def _unlock_and_retry(top: Path, remove: Callable[[str], Any], path: str, _error: object) -> None:
+def _make_writable_and_retry(top: Path, remove: Callable[[str], Any], path: str, _error: object) -> None:
     """Retry a removal in a read-only directory, such as Go's module cache. Never modify the parent of `top`."""
     with suppress(OSError):
         if Path(path) != top:
             Path(path).parent.chmod(0o700)
         if remove in (os.unlink, os.rmdir):
             remove(path)
-        else:
+        else:  # `path` is a directory that could not be opened or listed
             Path(path).chmod(0o700)
             shutil.rmtree(path, ignore_errors=True)

@@ -18,13 +18,12 @@ from nyl.core.process.shutdown import Shutdown
 from nyl.core.tool_result import ToolResult
 
 _PROC = Path("/proc")
-_STATE = 0
-_PARENT = 1
-_GROUP = 2
-_FLAGS = 6
+_STAT_STATE = 0
+_STAT_PARENT = 1
+_STAT_GROUP = 2
+_STAT_FLAGS = 6
 _PF_EXITING = 0x4
 _PF_FORKNOEXEC = 0x40
-
 
 GRACE_SECONDS = 30.0
 """The time a tool has to shut down before it is killed."""
@@ -33,7 +32,8 @@ MAX_CAPTURED_BYTES = 64 * 1024 * 1024
 """The limit on captured stdout in bytes. Excess output is discarded and the result is marked as truncated."""
 
 _READ_SIZE = 64 * 1024
-_SETTLE_SECONDS = 0.5
+_DRAIN_SECONDS = 0.5
+"""After the tool exits, how long to wait for its children, and then for the end of their output."""
 _POLL_SECONDS = 0.05
 
 
@@ -71,13 +71,16 @@ class Supervision:
         self._truncated = False
         self._timed_out = False
         self._cancelled = False
-        self._ended = False
+        self._has_exited = False
         self._killed_children = False
         self._exit_code: int | None = None
         self._exit_signal: int | None = None
         self._shutdown = Shutdown(call.grace, stops_with_sigint=call.stops_with_sigint)
         self._exit_fd = _exit_descriptor(pid)
-        self._watch(stdout, self._capture if call.capture_stdout else call.stdout or call.public)
+        if call.capture_stdout:
+            self._watch(stdout, self._capture)
+        else:
+            self._watch(stdout, call.stdout or call.public)
         if stderr is not None:
             self._watch(stderr, call.public)
         for descriptor in (self._exit_fd, call.cancellation.requested.fileno()):
@@ -87,12 +90,12 @@ class Supervision:
     def result(self) -> ToolResult:
         """Wait for the tool to exit and return its result."""
         try:
-            while not self._ended:
+            while not self._has_exited:
                 self._step()
         finally:
             if self._exit_fd is not None:
                 os.close(self._exit_fd)
-        self._finish()
+        self._kill_remaining_children()
         return ToolResult(
             self._exit_code,
             signal=self._exit_signal,
@@ -116,41 +119,43 @@ class Supervision:
         self._truncated |= len(data) > room
 
     def _step(self) -> None:
-        self._handle(self._poller.poll(self._poll_timeout_ms()))
-        self._enforce()
+        self._handle_events(self._poller.poll(self._poll_timeout_ms()))
+        self._send_due_signals()
 
     @property
     def _deadline(self) -> float | None:
-        return None if self._timed_out or self._ended else self._call.deadline
+        return None if self._timed_out or self._has_exited else self._call.deadline
 
     def _poll_timeout_ms(self) -> int | None:
-        ends = [end for end in (self._shutdown.next_at, self._deadline) if end is not None]
-        # No event announces the exit of a tool without a pidfd, or of its children.
-        if self._exit_fd is None or self._ended:
-            ends.append(time.monotonic() + _POLL_SECONDS)
-        return max(0, int((min(ends) - time.monotonic()) * 1000) + 1) if ends else None
+        wake_times = [at for at in (self._shutdown.next_at, self._deadline) if at is not None]
+        if self._exit_fd is None or self._has_exited:
+            wake_times.append(time.monotonic() + _POLL_SECONDS)
+        if not wake_times:
+            return None
+        seconds = min(wake_times) - time.monotonic()
+        return max(0, int(seconds * 1000) + 1)
 
-    def _handle(self, events: list[tuple[int, int]]) -> None:
+    def _handle_events(self, events: list[tuple[int, int]]) -> None:
         for descriptor, _ in events:
             if descriptor in self._streams:
                 self._read(descriptor)
             elif descriptor == self._exit_fd:
                 self._poller.unregister(descriptor)
-                self._reap(0)
-                self._ended = True
+                self._reap(wait_options=0)
+                self._has_exited = True
             elif descriptor == self._call.cancellation.requested.fileno():
-                self._cancel()
-            else:
+                self._start_cancellation()
+            else:  # `cancellation.hurried`: the run was cancelled a second time
                 self._poller.unregister(descriptor)
                 self._shutdown.hurry(time.monotonic(), self._call.cancellation.second_signal)
-        if self._exit_fd is None and not self._ended:
-            self._ended = self._reap(os.WNOHANG)
+        if self._exit_fd is None and not self._has_exited:
+            self._has_exited = self._reap(os.WNOHANG)
 
-    def _reap(self, options: int) -> bool:
+    def _reap(self, wait_options: int) -> bool:
         """Return whether the tool has exited, and keep its status if that is available."""
         try:
-            pid, status = os.waitpid(self._pid, options)
-        except ChildProcessError:  # reaped elsewhere, or supervised by a watchdog, which is not its parent
+            pid, status = os.waitpid(self._pid, wait_options)
+        except ChildProcessError:
             return not _is_running(self._pid)
         if pid == 0:
             return False
@@ -186,14 +191,15 @@ class Supervision:
         if data:
             self._streams[self._stdout](data)
 
-    def _cancel(self) -> None:
+    def _start_cancellation(self) -> None:
         token = self._call.cancellation
         self._poller.unregister(token.requested.fileno())
         self._poller.register(token.hurried.fileno(), select.POLLIN)
         self._cancelled = True
         self._shutdown.request(time.monotonic(), token.signal)
 
-    def _enforce(self) -> None:
+    def _send_due_signals(self) -> None:
+        """Start the shutdown if the deadline has passed, and send the signals that are due."""
         now = time.monotonic()
         if self._deadline is not None and now >= self._deadline:
             self._timed_out = True
@@ -201,7 +207,7 @@ class Supervision:
         for number in self._shutdown.take_due(now):
             signal_group(self._pid, number)
 
-    def _finish(self) -> None:
+    def _kill_remaining_children(self) -> None:
         """Kill the rest of the tool's group. The group ID cannot be reused while it has members."""
         group = self._pid
         if self._timed_out or self._cancelled:
@@ -210,10 +216,10 @@ class Supervision:
                 self._step()
         else:
             # A child may be about to exit, such as a `tee` that still has output to flush.
-            self._drain_until(time.monotonic() + _SETTLE_SECONDS, lambda: not group_is_alive(group))
+            self._drain_until(time.monotonic() + _DRAIN_SECONDS, lambda: not group_is_alive(group))
             self._killed_children = group_is_alive(group) and not self._call.cancellation.cancelled
         signal_group(group, signal.SIGKILL)
-        self._drain_until(time.monotonic() + _SETTLE_SECONDS, lambda: not self._streams)
+        self._drain_until(time.monotonic() + _DRAIN_SECONDS, lambda: not self._streams)
 
     def _drain_until(self, end: float, done: Callable[[], bool]) -> None:
         while not done():
@@ -251,7 +257,10 @@ def start_detached(start: Callable[[], Popen[bytes]]) -> Popen[bytes]:
     """
     while True:
         process = start()
-        if not _died_before_exec(process.pid) or -process.wait() not in CANCELLING_SIGNALS:
+        if not _died_before_exec(process.pid):
+            return process
+        killed_by = -process.wait()  # Popen reports a signal as a negative exit code
+        if killed_by not in CANCELLING_SIGNALS:
             return process
         process.communicate()  # closes the pipes
 
@@ -281,16 +290,15 @@ def _processes() -> list[tuple[str, int]]:
     processes = []
     for process in _PROC.iterdir():
         if process.name.isdigit() and (fields := _stat(process.name)):
-            processes.append((fields[_STATE].decode(), int(fields[_GROUP])))
+            processes.append((fields[_STAT_STATE].decode(), int(fields[_STAT_GROUP])))
     return processes
 
 
 def _died_before_exec(pid: int) -> bool:
     fields = _stat(str(pid))
-    if not fields or int(fields[_PARENT]) != os.getpid():
+    if not fields or int(fields[_STAT_PARENT]) != os.getpid():
         return False
-    # Popen can return while exec is still in progress, before the kernel has cleared PF_FORKNOEXEC.
-    flags = int(fields[_FLAGS])
+    flags = int(fields[_STAT_FLAGS])
     return bool(flags & _PF_FORKNOEXEC and flags & _PF_EXITING)
 
 

@@ -23,7 +23,7 @@ from nyl.core.pointers import split
 from nyl.core.text import text_problem
 from nyl.core.yaml.scalars import DEPTH_LIMIT, ScalarRefused, ScalarRules, StrictRules, YamlError, loses_spelling
 
-_ALIAS_BYTES = 16 * 1024 * 1024
+_MAX_ALIAS_BYTES = 16 * 1024 * 1024
 _BOM = b"\xef\xbb\xbf"
 _STRING_TAGS = frozenset({"!", "tag:yaml.org,2002:str"})
 _COLLECTION_TAGS = frozenset(
@@ -55,25 +55,27 @@ class Reader:
         on_unknown_tag: Callable[[str, int], None] | None = None,
     ) -> None:
         self._on_unknown_tag = on_unknown_tag
-        self._depth = depth
+        self._depth_limit = depth
         self._file = file
-        self._limit = limit
+        self._node_limit = limit
         self._offset = offset
         self._rules = rules or StrictRules()
-        self._plain = self._rules.plain
-        self._count = 0
+        self._resolve_plain = self._rules.plain
+        self._node_count = 0
         self._on_duplicate = on_duplicate
         self._text_fields = text_fields
-        self._keys: list[str] = []
+        self._key_path: list[str] = []
+        """The mapping keys that lead to the current value."""
         self._literal_keys: set[str] = set()
         """The keys seen so far that the rules leave unchanged."""
         self._alias_bytes = 0
-        self._extents: dict[int, tuple[int, int, Any]] = {}
+        self._measured: dict[int, tuple[int, int, Any]] = {}
+        """The size, depth and value of aliased collections, by `id`. Keeping the value prevents reuse of its `id`."""
         self._anchors: dict[str, tuple[Any, int]] = {}
 
     def documents(self, data: bytes) -> Iterator[tuple[Any, int]]:
         """Yield each document's value and first line."""
-        text = self._text(data)
+        text = self._parser_input(data)
         try:
             yield from self._documents(yaml.CBaseLoader(text))
         except yaml.MarkedYAMLError as error:
@@ -81,8 +83,8 @@ class Reader:
 
             mark = error.problem_mark or error.context_mark
             start = _marked_line(error.context_mark or mark)
-            if found := find_stray_text(text.decode(), start, _marked_line(mark)):
-                line, stray = found
+            if line_and_stray := find_stray_text(text.decode(), start, _marked_line(mark)):
+                line, stray = line_and_stray
                 self._reject(stray.reason, line, stray.fix, malformed=True, is_stray_text=True)
             reason = ", ".join(part for part in (error.context, error.problem) if part)
             fix = syntax_fix(reason, start + self._offset)
@@ -91,11 +93,11 @@ class Reader:
             line = text.count(b"\n", 0, error.position) + 1
             self._reject(f"{error.reason} (U+{error.character:04X})", line, "remove the character", malformed=True)
 
-    def _text(self, data: bytes) -> bytes:
+    def _parser_input(self, data: bytes) -> bytes:
         problem = text_problem(data)
         if problem is not None:
             self._reject(problem.reason, problem.line, "save the file as UTF-8", malformed=True)
-        if b"\\u" in data:
+        if b"\\u" in data:  # JSON escapes an emoji as a surrogate pair, which libyaml rejects
             from nyl.core.yaml.spans import join_surrogates
 
             return join_surrogates(data.decode("utf-8-sig").replace("\r\n", "\n")).encode()
@@ -109,27 +111,27 @@ class Reader:
                 yield self._value(parser, first, 0), _line(first)
 
     def _value(self, parser: Any, event: Any, depth: int) -> Any:
-        self._count += 1
-        if self._count > self._limit:
-            self._reject(f"it has more than {self._limit:,} expanded nodes", _line(event), "split the file")
+        self._node_count += 1
+        if self._node_count > self._node_limit:
+            self._reject(f"it has more than {self._node_limit:,} expanded nodes", _line(event), "split the file")
         kind = type(event)
         if kind is ScalarEvent:
             value = self._scalar(event, depth)
-            return value if event.anchor is None else self._anchored(event, self._count, value)
+            return value if event.anchor is None else self._record_anchor(event, self._node_count, value)
         if kind is AliasEvent:
-            return self._aliased(event, depth)
-        if depth >= self._depth:
-            self._reject(f"it is nested more than {self._depth} levels deep", _line(event), "flatten the data")
+            return self._expand_alias(event, depth)
+        if depth >= self._depth_limit:
+            self._reject(f"it is nested more than {self._depth_limit} levels deep", _line(event), "flatten the data")
         if event.tag not in _COLLECTION_TAGS and not self._ignores_tag(event):
             self._reject_tag(event)
-        before = self._count
+        nodes_at_start = self._node_count
         if kind is MappingStartEvent:
             mapping = self._mapping(parser, depth + 1)
-            return mapping if event.anchor is None else self._anchored(event, before, mapping)
+            return mapping if event.anchor is None else self._record_anchor(event, nodes_at_start, mapping)
         items = []
         while type(child := parser.get_event()) is not SequenceEndEvent:
             items.append(self._value(parser, child, depth + 1))
-        return self._anchored(event, before, items)
+        return self._record_anchor(event, nodes_at_start, items)
 
     def _mapping(self, parser: Any, depth: int) -> dict[str, Any]:
         result: dict[str, Any] = {}
@@ -139,12 +141,13 @@ class Reader:
             if is_implicit and event.value == "<<" and self._rules.merges:
                 merged = self._merged(event, self._value(parser, parser.get_event(), depth))
                 # In YAML, explicit keys always win. kubectl lets a merge override the keys before it.
-                explicit = key_events if isinstance(self._rules, StrictRules) else ()
-                result |= {key: value for key, value in merged.items() if key not in explicit}
+                follows_yaml_spec = isinstance(self._rules, StrictRules)
+                protected_keys = key_events if follows_yaml_spec else ()
+                result |= {key: value for key, value in merged.items() if key not in protected_keys}
                 continue
             if is_implicit and event.anchor is None and event.value in self._literal_keys:
                 key = event.value
-                self._count += 1
+                self._node_count += 1
             else:
                 key = self._key(parser, event, depth)
             if key in key_events and self._on_duplicate is not None:
@@ -159,9 +162,9 @@ class Reader:
                     malformed=True,
                 )
             key_events[key] = event
-            self._keys.append(key)
+            self._key_path.append(key)
             result[key] = self._value(parser, parser.get_event(), depth)
-            self._keys.pop()
+            self._key_path.pop()
         return result
 
     def _merged(self, event: Any, value: Any) -> dict[str, Any]:
@@ -184,19 +187,21 @@ class Reader:
                 self._literal_keys.add(key)
         else:
             key = self._value(parser, event, depth)
-        self._count += 1
+        self._node_count += 1
         if type(key) is not str:
             shown = repr(event.value) if type(event) is ScalarEvent else "a list or mapping"
             self._reject(f"a key must be a string, not {shown}", _line(event), "write the key in quotes")
-        return key if event.anchor is None else str(self._anchored(event, self._count, key))
+        return key if event.anchor is None else str(self._record_anchor(event, self._node_count, key))
 
     def _scalar(self, event: Any, depth: int) -> Any:
         try:
             if not event.implicit[0] and event.tag is not None and event.tag not in _STRING_TAGS:
                 return event.value if self._ignores_tag(event) else self._rules.tagged(event.tag, event.value)
-            if event.tag in _STRING_TAGS or event.style or (self._text_fields and self._is_text(event.value, depth)):
+            if event.tag in _STRING_TAGS or event.style:  # a quoted or block scalar has a style
                 return event.value
-            return self._plain(event.value)
+            if self._text_fields and self._stays_text(event.value, depth):
+                return event.value
+            return self._resolve_plain(event.value)
         except ScalarRefused as error:
             self._reject(str(error), _line(event), error.fix)
 
@@ -206,18 +211,23 @@ class Reader:
         self._on_unknown_tag(event.tag, _line(event) + self._offset)
         return True
 
-    def _is_text(self, text: str, depth: int) -> bool:
-        if tuple(self._keys[: depth - 1]) not in self._text_fields:
+    def _stays_text(self, text: str, depth: int) -> bool:
+        """Return whether a plain scalar is an entry of one of the `text_fields`, and must be read as a string."""
+        collection_path = tuple(self._key_path[: depth - 1])
+        if collection_path not in self._text_fields:
             return False
-        is_list_item = len(self._keys) < depth
-        return text not in ("", "null") if is_list_item else loses_spelling(text)
+        is_list_item = len(self._key_path) < depth
+        if is_list_item:
+            return text not in ("", "null")
+        return loses_spelling(text)
 
-    def _anchored(self, event: Any, before: int, value: Any) -> Any:
+    def _record_anchor(self, event: Any, nodes_at_start: int, value: Any) -> Any:
+        """Return `value`, and store it if it has an anchor. `nodes_at_start` includes the value's own node."""
         if event.anchor is not None and type(event) is not AliasEvent:
-            self._anchors[event.anchor] = (value, self._count - before + 1)
+            self._anchors[event.anchor] = (value, self._node_count - nodes_at_start + 1)
         return value
 
-    def _aliased(self, event: Any, depth: int) -> Any:
+    def _expand_alias(self, event: Any, depth: int) -> Any:
         known = self._anchors.get(event.anchor)
         if known is None:
             self._reject(
@@ -227,26 +237,29 @@ class Reader:
                 malformed=True,
             )
         value, nodes = known
-        self._count += nodes - 1
-        if self._count > self._limit:
-            self._reject(f"it has more than {self._limit:,} expanded nodes", _line(event), "use fewer aliases")
-        size, height = self._extent(value)
+        self._node_count += nodes - 1  # the alias itself is already counted
+        if self._node_count > self._node_limit:
+            self._reject(f"it has more than {self._node_limit:,} expanded nodes", _line(event), "use fewer aliases")
+        size, added_depth = self._size_and_depth(value)
         self._alias_bytes += size
-        if self._alias_bytes > _ALIAS_BYTES:
-            self._reject(f"its aliases expand to more than {_ALIAS_BYTES >> 20} MiB", _line(event), "use fewer aliases")
-        if depth + height > self._depth:
-            self._reject(f"it is nested more than {self._depth} levels deep", _line(event), "flatten the data")
+        if self._alias_bytes > _MAX_ALIAS_BYTES:
+            self._reject(
+                f"its aliases expand to more than {_MAX_ALIAS_BYTES >> 20} MiB", _line(event), "use fewer aliases"
+            )
+        if depth + added_depth > self._depth_limit:
+            self._reject(f"it is nested more than {self._depth_limit} levels deep", _line(event), "flatten the data")
         return value
 
-    def _extent(self, value: Any) -> tuple[int, int]:
-        """Return a value's size in bytes and its nesting depth. The memo keeps the value alive, so its id is unique."""
+    def _size_and_depth(self, value: Any) -> tuple[int, int]:
+        """Return a value's size in bytes and its nesting depth."""
         if not isinstance(value, dict | list):
             return len(str(value).encode()), 0
-        if id(value) not in self._extents:
+        if id(value) not in self._measured:
             items = [*value, *value.values()] if isinstance(value, dict) else value
-            sizes, heights = zip((0, 0), *map(self._extent, items), strict=True)
-            self._extents[id(value)] = (sum(sizes), max(heights) + 1, value)
-        return self._extents[id(value)][:2]
+            sizes, depths = zip((0, 0), *map(self._size_and_depth, items), strict=True)
+            self._measured[id(value)] = (sum(sizes), max(depths) + 1, value)
+        size, depth, _value = self._measured[id(value)]
+        return size, depth
 
     def _reject_tag(self, event: Any) -> NoReturn:
         self._reject(f"the tag {event.tag} is not supported", _line(event), "remove the tag; write strings in quotes")

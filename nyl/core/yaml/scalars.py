@@ -18,12 +18,15 @@ _NULL_OR_BOOLEAN: dict[str, Any] = {
 _INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _NOT_FINITE = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
-# YAML 1.1 reads a leading zero as octal. Halves such as 1.50 are usually quantities, not versions.
-_AMBIGUOUS = re.compile(r"(?P<mode>[-+]?0[0-9]+)|(?P<version>[1-9][0-9]*\.[1-46-9]0)|(?P<commit>(?=.{7})[0-9]+e[0-9]+)")
+_AMBIGUOUS = re.compile(
+    r"(?P<mode>[-+]?0[0-9]+)"  # 0755, which YAML 1.1 reads as octal
+    r"|(?P<version>[1-9][0-9]*\.[1-46-9]0)"  # 1.10, but not 1.50, which is usually a quantity
+    r"|(?P<commit>(?=.{7})[0-9]+e[0-9]+)"  # 1234e56, with at least 7 characters
+)
 _MEANINGS = {"mode": "an octal file mode or an ID", "version": "a version", "commit": "a commit ID"}
 _MAX_DIGITS = 1_000
-_TAG = "tag:yaml.org,2002:"
-_FIRST = frozenset("0123456789+-.")
+_TAG_PREFIX = "tag:yaml.org,2002:"
+_NUMBER_STARTS = frozenset("0123456789+-.")
 
 NODE_LIMIT = 1_000_000
 """The maximum number of nodes per file, after expanding aliases."""
@@ -47,7 +50,7 @@ class YamlError(NylError):
             super().__init__(Code.YAML_INVALID, f"{location} {problem}: {reason}.", fix, location=location)
         trace_error(f"{location} {problem}.", Code.YAML_INVALID.value)
         self.reason = reason
-        self.is_stray_text = is_stray_text  # a conflict marker or a no-break space
+        self.is_stray_text = is_stray_text  # caused by a Git conflict marker or a no-break space
 
 
 class ScalarRefused(ValueError):
@@ -99,7 +102,7 @@ class StrictRules:
 
     def tagged(self, tag: str, text: str) -> Any:
         """Resolve a standard tag. Timestamps and binary data keep their text, because JSON has no such types."""
-        name = tag.removeprefix(_TAG)
+        name = tag.removeprefix(_TAG_PREFIX)
         if name in ("timestamp", "binary"):
             return text
         if name not in ("int", "float", "bool", "null"):
@@ -107,7 +110,8 @@ class StrictRules:
         if name == "float" and _FLOAT.fullmatch(text):
             return _float(text)
         value = plain_value(text)
-        if name != ("null" if value is None else type(value).__name__):
+        resolved_type = "null" if value is None else type(value).__name__
+        if name != resolved_type:
             raise ScalarRefused(f"{text!r} does not match the tag !!{name}")
         return value
 
@@ -120,15 +124,26 @@ class SpellingRules(StrictRules):
         return text if loses_spelling(text) else plain_value(text)
 
 
+class StoredRules(StrictRules):
+    """Also reads integers that are too long for a source file. A tool's JSON output can contain them."""
+
+    def plain(self, text: str) -> Any:
+        """Resolve a plain scalar."""
+        if len(text) > _MAX_DIGITS and text.removeprefix("-").isdecimal():
+            with suppress(ValueError):  # Python's own limit, which also applies when the number is written
+                return int(text)
+        return plain_value(text)
+
+
 def plain_value(text: str) -> Any:
     """Resolve an unquoted scalar. Raises ScalarRefused for an ambiguous or non-finite number."""
     if not text or text in _NULL_OR_BOOLEAN:
         return _NULL_OR_BOOLEAN[text]
-    if text[0] not in _FIRST:
+    if text[0] not in _NUMBER_STARTS:
         return text
     if ambiguous := _AMBIGUOUS.fullmatch(text):
         kind = str(ambiguous.lastgroup)
-        meant = text[:-1] if kind == "version" else f"0o{text[1:]}" if re.fullmatch("0[0-7]{3,4}", text) else None
+        meant = _unambiguous_spelling(text, kind)
         raise ScalarRefused(f"{text} is ambiguous: it could be a decimal number or {_MEANINGS[kind]}", meant)
     if _INTEGER.fullmatch(text):
         return _integer(text)
@@ -139,7 +154,7 @@ def plain_value(text: str) -> Any:
 
 def loses_spelling(text: str) -> bool:
     """Return whether text is a number that would be written back differently."""
-    if _FLOAT.fullmatch(text) and _is_canonical(text, float(text)):
+    if _FLOAT.fullmatch(text) and _round_trips(text, float(text)):
         return False
     return text not in _NULL_OR_BOOLEAN and changes_type(text, StrictRules())
 
@@ -157,36 +172,34 @@ def changes_type(text: str, rules: ScalarRules) -> bool:
     except ScalarRefused:
         return True
     if isinstance(value, float):
-        return value.is_integer() or not _is_canonical(text, value)  # Helm and JSON tools print 3.0 as 3
+        return value.is_integer() or not _round_trips(text, value)  # Helm and JSON tools print 3.0 as 3
     return value is None or isinstance(value, bool) or str(value) != text
-
-
-class StoredRules(StrictRules):
-    """Also reads integers that are too long for a source file. A tool's JSON output can contain them."""
-
-    def plain(self, text: str) -> Any:
-        """Resolve a plain scalar."""
-        if len(text) > _MAX_DIGITS and text.removeprefix("-").isdecimal():
-            with suppress(ValueError):  # Python's own limit, which also applies when the number is written
-                return int(text)
-        return plain_value(text)
 
 
 def exceeded_limit(value: Any) -> str | None:
     """Describe the limit that a value would exceed as a YAML file, if any."""
-    layer = [value]
+    layer = [value]  # the values at one nesting level
     nodes = 1
     for _ in range(DEPTH_LIMIT + 1):
         mappings = [node for node in layer if isinstance(node, Mapping)]
         sequences = [node for node in layer if isinstance(node, list | tuple)]
         if not mappings and not sequences:
             return None
-        nodes += 2 * sum(map(len, mappings)) + sum(map(len, sequences))
+        nodes += 2 * sum(map(len, mappings)) + sum(map(len, sequences))  # a key and its value are two nodes
         if nodes > NODE_LIMIT:
             return f"has more than {NODE_LIMIT:,} YAML nodes"
-        children = (child for items in (*sequences, *(mapping.values() for mapping in mappings)) for child in items)
-        layer = [child for child in children if not isinstance(child, str | int | float)]
+        layer = []
+        for children in (*sequences, *(mapping.values() for mapping in mappings)):
+            layer += [child for child in children if not isinstance(child, str | int | float)]
     return f"is nested more than {DEPTH_LIMIT} levels deep"
+
+
+def _unambiguous_spelling(text: str, kind: str) -> str | None:
+    if kind == "version":
+        return text[:-1]  # 1.10 -> 1.1
+    if re.fullmatch("0[0-7]{3,4}", text):
+        return f"0o{text[1:]}"  # 0755 -> 0o755
+    return None
 
 
 def _float(text: str) -> float:
@@ -202,5 +215,5 @@ def _integer(text: str) -> int:
     return int(text, 0)
 
 
-def _is_canonical(text: str, value: float) -> bool:
+def _round_trips(text: str, value: float) -> bool:
     return text in (repr(value), float_text(value))

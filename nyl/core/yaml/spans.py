@@ -13,18 +13,20 @@ from msgspec import Struct
 PLACEHOLDER = "\ufdd0"
 """A Unicode noncharacter that marks text to be inserted later."""
 
-_SYNTAX = (
-    r"(?P<comment>(?<![^ \t\n])#.*)|(?P<alias>\*[\w-]+)|[&!][^\s,\[\]{}]*|^(?P<document>---|\.\.\.)(?!\S)"
+_SHARED_TOKENS = (
+    r"(?P<comment>(?<![^ \t\n])#.*)|(?P<alias>\*[\w-]+)"
+    r"|[&!][^\s,\[\]{}]*"  # an anchor or a tag
+    r"|^(?P<document>---|\.\.\.)(?!\S)"
     r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')|(?P<open>[\[{])|(?P<close>[\]}])"""
 )
 _PLAIN = r"(?>(?:[^ \t\n:]|:(?=[^ \t\n])|[ \t]++(?![#\n]|:\s|\Z))+)"
 _FLOW_PLAIN = r"(?>(?:[^ \t\n:,\[\]{}]|:(?=[^\s,\[\]{}])|[ \t\n]++(?![#,\[\]{}]|:\s))+)"
 _BLOCK_TOKEN = re.compile(
-    rf"{_SYNTAX}|(?P<item>[-?])(?!\S)|(?P<block>[|>][-+\d]*(?!\S).*)|(?![ \t])(?P<plain>{_PLAIN})", re.MULTILINE
+    rf"{_SHARED_TOKENS}|(?P<item>[-?])(?!\S)|(?P<block>[|>][-+\d]*(?!\S).*)|(?![ \t])(?P<plain>{_PLAIN})", re.MULTILINE
 )
-_FLOW_TOKEN = re.compile(rf"""{_SYNTAX}|(?<=["']):|(?![ \t\n])(?P<plain>{_FLOW_PLAIN})""", re.MULTILINE)
-_COLON = re.compile(r"[ \t]*:(?!\S)")
-_FIRST_INDENT = re.compile(r"(?: *\n)+( *)")
+_FLOW_TOKEN = re.compile(rf"""{_SHARED_TOKENS}|(?<=["']):|(?![ \t\n])(?P<plain>{_FLOW_PLAIN})""", re.MULTILINE)
+_KEY_COLON = re.compile(r"[ \t]*:(?!\S)")
+_NEXT_LINE_INDENT = re.compile(r"(?: *\n)+( *)")
 _ESCAPE = re.compile(r"(\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})|\\.")
 
 
@@ -42,23 +44,23 @@ class Span(Struct, frozen=True):
 
 def scan_spans(text: str) -> Iterator[Span]:
     """Yield the spans of a text in order."""
-    position = depth = parent = 0
-    while token := (_FLOW_TOKEN if depth else _BLOCK_TOKEN).search(text, position):
+    position = flow_depth = parent_column = 0
+    while token := (_FLOW_TOKEN if flow_depth else _BLOCK_TOKEN).search(text, position):
         kind = token.lastgroup
-        (start, position) = token.span()
-        is_key = _COLON.match(text, position) is not None
+        start, position = token.span()
+        is_key = _KEY_COLON.match(text, position) is not None
         if kind in ("open", "close", "document"):
-            depth = {"open": depth + 1, "close": max(depth - 1, 0), "document": 0}[kind]
+            flow_depth = {"open": flow_depth + 1, "close": max(flow_depth - 1, 0), "document": 0}[kind]
             continue
-        if not depth and (is_key or kind == "item"):
-            parent = len(line_prefix(text, start))
+        in_flow = flow_depth > 0
+        if not in_flow and (is_key or kind == "item"):
+            parent_column = len(line_prefix(text, start))
         elif kind == "block":
-            position = _block_end(text, token, parent)
-        elif kind == "plain" and not depth and (text[start] != PLACEHOLDER or line_prefix(text, start).strip()):
-            continuation = rf"(?:[ \t]*\n)+ {{{parent + 1},}}+(?!#|- ){_PLAIN}(?![ \t]*:)"
-            position = _skip(continuation, text, position)
+            position = _block_scalar_end(text, token, parent_column)
+        elif kind == "plain" and not in_flow:
+            position = _plain_scalar_end(text, start, position, parent_column)
         if kind not in (None, "item"):
-            yield Span(str(kind), start, position, parent, depth > 0, is_key)
+            yield Span(str(kind), start, position, parent_column, in_flow, is_key)
 
 
 def line_prefix(text: str, position: int) -> str:
@@ -81,10 +83,15 @@ def join_surrogates(text: str) -> str:
     for span in scan_spans(text):
         if text[span.start] == '"':
             scalar = text[span.start : span.end]
-            joined = _ESCAPE.sub(lambda match: json.loads(f'"{match[1]}"') if match[1] else match[0], scalar)
+            joined = _ESCAPE.sub(_decode_surrogate_pair, scalar)
             parts += [text[position : span.start], joined]
             position = span.end
     return "".join(parts) + text[position:]
+
+
+def _decode_surrogate_pair(escape: re.Match[str]) -> str:
+    pair = escape[1]
+    return json.loads(f'"{pair}"') if pair else escape[0]
 
 
 def _is_valid(text: str) -> bool:
@@ -96,13 +103,22 @@ def _is_valid(text: str) -> bool:
         return False
 
 
-def _block_end(text: str, header: re.Match[str], parent: int) -> int:
-    first = _FIRST_INDENT.match(text, header.end())
+def _plain_scalar_end(text: str, start: int, first_line_end: int, parent_column: int) -> int:
+    if text[start] == PLACEHOLDER and not line_prefix(text, start).strip():
+        return first_line_end
+    continuation = rf"(?:[ \t]*\n)+ {{{parent_column + 1},}}+(?!#|- ){_PLAIN}(?![ \t]*:)"
+    return _skip_repeated(continuation, text, first_line_end)
+
+
+def _block_scalar_end(text: str, header: re.Match[str], parent_column: int) -> int:
+    indentation = parent_column + 1
+    first_line = _NEXT_LINE_INDENT.match(text, header.end())
     is_explicit = any(character.isdigit() for character in header[0][:3])
-    indentation = max(parent + 1, len(first[1]) if first and not is_explicit else 0)
-    return _skip(rf"(?: *\n)+ {{{indentation}}}.*", text, header.end())
+    if first_line and not is_explicit:
+        indentation = max(indentation, len(first_line[1]))
+    return _skip_repeated(rf"(?: *\n)+ {{{indentation}}}.*", text, header.end())
 
 
-def _skip(pattern: str, text: str, position: int) -> int:
+def _skip_repeated(pattern: str, text: str, position: int) -> int:
     match = re.compile(f"(?>(?:{pattern})+)").match(text, position)
     return match.end() if match else position

@@ -29,27 +29,27 @@ from nyl.core.yaml.scalars import STORED_DEPTH_LIMIT, WrittenFloat, float_text
 
 _PLACEHOLDERS = {" ": "\ue000", "\t": "\ue002"}
 _ORIGINALS = {placeholder: character for character, placeholder in _PLACEHOLDERS.items()}
-_ESCAPE = "\ue001"
-_OFFSET = 0xE800 - 0xD800
-"""Maps UTF-16 surrogates to private-use characters."""
+_ESCAPE_PREFIX = "\ue001"
+_SURROGATE_SHIFT = 0xE800 - 0xD800
 _PRIVATE_USE = re.compile("[\ue000-\uefff]")
 _PRIVATE_USE_RUN = re.compile("[\ue000-\uefff][\ue000-\uefff]*")  # searched much faster than with `+`
-_ESCAPED_IN_BLOCK = re.compile("[\t\ue000-\uefff\U00010000-\U0010ffff]")
-_ESCAPED = re.compile("\ue001([\ue000-\uefff])|([\ue000\ue002])|([\ue800-\uebff])([\uec00-\uefff])")
-
+_NEEDS_PLACEHOLDER = re.compile("[\t\ue000-\uefff\U00010000-\U0010ffff]")
+_ANY_PLACEHOLDER = re.compile("\ue001([\ue000-\uefff])|([\ue000\ue002])|([\ue800-\uebff])([\uec00-\uefff])")
 
 # Safe without quotes: cannot be a number or date in either YAML version, and contains no terminator.
 _PLAIN = re.compile(r"(?:[A-Za-z_/]|\./)(?:[A-Za-z0-9_./@+=,*%~^(){}\[\]<>$;&|-]++|:(?=[^ ])|[ ](?=[^ #]))*", re.ASCII)
-_RESERVED = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
+_RESERVED_WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 # A literal block may start with spaces or blank lines; the emitter adds an indentation indicator.
 _BLOCK_START = re.compile(r"\n* *\S")
-_UNSAFE = re.compile(
+_NEEDS_DOUBLE_QUOTES = re.compile(
     "[\\x00-\\x09\\x0b-\\x1f\\x7f-\\xa0\\u2028\\u2029\\ufeff\\ud800-\\udfff\\ufffe\\uffff\\U00010000-\\U0010ffff]"
 )
-_UNSAFE_BLOCK = re.compile("[\\x00-\\x08\\x0b-\\x1f\\x7f-\\xa0\\u2028\\u2029\\ufeff\\ud800-\\udfff\\ufffe\\uffff]")
+_FORBIDDEN_IN_BLOCK = re.compile(
+    "[\\x00-\\x08\\x0b-\\x1f\\x7f-\\xa0\\u2028\\u2029\\ufeff\\ud800-\\udfff\\ufffe\\uffff]"
+)
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
-_WIDE = 1 << 30
-_LONGEST_CACHED = 4096
+_UNLIMITED_WIDTH = 1 << 30
+_MAX_CACHED_LENGTH = 4096
 _BLOCK_MAPPING = MappingStartEvent(None, None, True, flow_style=False)
 _FLOW_MAPPING = MappingStartEvent(None, None, True, flow_style=True)
 _MAPPING_END = MappingEndEvent()
@@ -58,7 +58,7 @@ _MAPPING_END = MappingEndEvent()
 def write(value: Any, literal_blocks: bool = True) -> str:
     """Serialise one document. Raises ValueError or TypeError for unsupported values."""
     stream = io.StringIO()
-    emitter = yaml.CBaseDumper(stream, allow_unicode=True, width=_WIDE)
+    emitter = yaml.CBaseDumper(stream, allow_unicode=True, width=_UNLIMITED_WIDTH)
     emitter.emit(StreamStartEvent())
     emitter.emit(DocumentStartEvent(explicit=False))
     _emit(emitter.emit, value, literal_blocks)
@@ -74,15 +74,15 @@ def _emit(emit: Any, value: Any, literal_blocks: bool, depth: int = 0) -> None:
     if depth >= STORED_DEPTH_LIMIT:
         raise ValueError(f"data nested more than {STORED_DEPTH_LIMIT} levels deep cannot be written")
     if kind is str or isinstance(value, str):
-        emit(_string(str(value)) if literal_blocks else _key(str(value)))
+        emit(_block_or_inline_event(str(value)) if literal_blocks else _inline_event(str(value)))
     elif kind is dict or isinstance(value, Mapping):
-        emit(_BLOCK_MAPPING if value else _FLOW_MAPPING)
+        emit(_BLOCK_MAPPING if value else _FLOW_MAPPING)  # an empty mapping is written as `{}`
         for key, item in value.items():
             if not isinstance(key, str):
                 raise TypeError(f"a key must be a string, not {key!r}")
-            emit(_cached_key(str(key)))
-            if literal_blocks and type(item) is str and len(item) <= _LONGEST_CACHED:
-                emit(_cached_string(item))
+            emit(_cached_inline_event(str(key)))
+            if literal_blocks and type(item) is str and len(item) <= _MAX_CACHED_LENGTH:
+                emit(_cached_block_or_inline_event(item))
             else:
                 _emit(emit, item, literal_blocks, depth + 1)
         emit(_MAPPING_END)
@@ -92,10 +92,10 @@ def _emit(emit: Any, value: Any, literal_blocks: bool, depth: int = 0) -> None:
             _emit(emit, item, literal_blocks, depth + 1)
         emit(SequenceEndEvent())
     else:
-        emit(ScalarEvent(None, None, (True, False), _bare(value)))
+        emit(ScalarEvent(None, None, (True, False), _non_string_text(value)))
 
 
-def _bare(value: Any) -> str:
+def _non_string_text(value: Any) -> str:
     if value is None:
         return "null"
     if isinstance(value, bool):
@@ -109,31 +109,31 @@ def _bare(value: Any) -> str:
     raise TypeError(f"{type(value).__name__} cannot be serialised as YAML")
 
 
-def _key(text: str) -> ScalarEvent:
-    if _PLAIN.fullmatch(text) and text.lower() not in _RESERVED:
+def _inline_event(text: str) -> ScalarEvent:
+    if _PLAIN.fullmatch(text) and text.lower() not in _RESERVED_WORDS:
         return ScalarEvent(None, None, (True, True), text)
-    return _quoted(text)
+    return _quoted_event(text)
 
 
 @lru_cache(maxsize=4096)
-def _cached_key(text: str) -> ScalarEvent:
-    return _key(text)
+def _cached_inline_event(text: str) -> ScalarEvent:
+    return _inline_event(text)
 
 
-def _string(text: str) -> ScalarEvent:
-    if "\n" in text and _BLOCK_START.match(text) and not _UNSAFE_BLOCK.search(text):
+def _block_or_inline_event(text: str) -> ScalarEvent:
+    if "\n" in text and _BLOCK_START.match(text) and not _FORBIDDEN_IN_BLOCK.search(text):
         return ScalarEvent(None, None, (True, True), escape_block(text), style="|")
-    return _key(text)
+    return _inline_event(text)
 
 
-_cached_string = lru_cache(maxsize=4096)(_string)
-"""The schemas in CRDs repeat most of their descriptions."""
+_cached_block_or_inline_event = lru_cache(maxsize=4096)(_block_or_inline_event)
+"""Values are cached too, because the schemas in Kubernetes CRDs repeat most of their descriptions."""
 
 
-def _quoted(text: str) -> ScalarEvent:
+def _quoted_event(text: str) -> ScalarEvent:
     if _SURROGATE.search(text):
         raise ValueError("a string with a lone surrogate cannot be written")
-    style = '"' if "\n" in text or _UNSAFE.search(text) else "'"
+    style = '"' if "\n" in text or _NEEDS_DOUBLE_QUOTES.search(text) else "'"
     return ScalarEvent(None, None, (True, True), escape_private_use(text), style=style)
 
 
@@ -144,13 +144,15 @@ def escape_private_use(text: str) -> str:
 
 def escape_block(text: str) -> str:
     """Replace the characters that would prevent a literal block with placeholders."""
-    escaped = _ESCAPED_IN_BLOCK.sub(_escape, text) + "\n"
+    escaped = _NEEDS_PLACEHOLDER.sub(_escape, text) + "\n"
     return escaped.replace(" \n", _PLACEHOLDERS[" "] + "\n")[:-1]
 
 
 def restore_placeholders(written: str) -> str:
     """Restore the original characters in the emitter's output."""
-    return written if written.isascii() else _PRIVATE_USE_RUN.sub(lambda run: _ESCAPED.sub(_unescape, run[0]), written)
+    if written.isascii():
+        return written
+    return _PRIVATE_USE_RUN.sub(lambda run: _ANY_PLACEHOLDER.sub(_unescape, run[0]), written)
 
 
 def _escape(match: re.Match[str]) -> str:
@@ -159,13 +161,13 @@ def _escape(match: re.Match[str]) -> str:
         return _PLACEHOLDERS[character]
     code = ord(character)
     if code < 0x10000:
-        return _ESCAPE + character
+        return _ESCAPE_PREFIX + character
     high, low = divmod(code - 0x10000, 0x400)
-    return chr(0xD800 + _OFFSET + high) + chr(0xDC00 + _OFFSET + low)
+    return chr(0xD800 + _SURROGATE_SHIFT + high) + chr(0xDC00 + _SURROGATE_SHIFT + low)
 
 
 def _unescape(match: re.Match[str]) -> str:
     escaped, placeholder, high, low = match.groups()
     if high is None:
         return str(escaped or _ORIGINALS[placeholder])
-    return chr(0x10000 + (ord(high) - 0xD800 - _OFFSET) * 0x400 + ord(low) - 0xDC00 - _OFFSET)
+    return chr(0x10000 + (ord(high) - 0xD800 - _SURROGATE_SHIFT) * 0x400 + ord(low) - 0xDC00 - _SURROGATE_SHIFT)
