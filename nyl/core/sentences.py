@@ -1,9 +1,12 @@
-"""Text with typed parts, which each renderer formats for its reader.
+"""Build messages whose commands and wording can be adapted to where they are shown.
 
     Sentence("run ", command("resume", "dev", unit="db"), " first")
 
-equals the string "run `nyl resume -e dev --unit db` first". A report on GitHub names a workflow in place of the
-command. It finds the command among the parts, so the words of tools and people, which are plain strings, never change.
+This equals the string "run `nyl resume -e dev --unit db` first", but also keeps its three parts. A report on GitHub
+uses `map_parts` to replace the command with the workflow that does the same job.
+
+Only `CommandLine` and `Phrase` parts are replaced. Plain strings are never searched, so a message can quote a tool's
+output or a user's text without having it rewritten.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -17,7 +20,10 @@ REASON = "<text>"
 
 
 class Sentence(str):
-    """The concatenated `str()` of its parts. Formatting or slicing it gives a plain string, as storing it requires."""
+    """A string that keeps the parts from which it was joined.
+
+    An f-string or a slice returns a plain `str` without the parts. Convert a sentence that way before you store it.
+    """
 
     separator: ClassVar[str] = ""
     parts: tuple[object, ...]
@@ -36,19 +42,22 @@ class Clauses(Sentence):
     separator = "; "
 
     def __new__(cls, *clauses: object) -> Self:
-        """Join the clauses, including those of other lists."""
+        """Join the clauses, flattening any that are `Clauses` themselves."""
         return super().__new__(cls, *(inner for clause in clauses for inner in clauses_of(clause)))
 
 
 @dataclass(frozen=True)
 class Phrase:
-    """Words that depend on the reader. `text` is for JSON, state, and readers that have no other wording."""
+    """Words with alternative wordings, such as `Phrase("--allow-teardown", in_workflow="an approval")`."""
 
     text: str
+    """The wording in JSON and nyl's state, and wherever no alternative is set."""
     for_people: str | None = None
+    """The wording in terminals, logs and comments, such as "not deployed yet" for "no receipt"."""
     in_workflow: str | None = None
+    """The wording in the report of a GitHub workflow."""
     for_several: str | None = None
-    """The wording in a warning that is merged with those of other units."""
+    """The wording when the warnings of several units are merged into one, such as "them" for "it"."""
 
     def __str__(self) -> str:
         return self.text
@@ -60,30 +69,36 @@ def phrased(text: str, for_people: str) -> Sentence:
 
 
 UNSET_VARIABLES = Phrase("")
-"""Follows the environment variables that a fix asks to set. A preview job adds how to pass them to its workflow."""
+"""An invisible marker to append to advice such as "set API_URL".
+
+In a job that deploys a preview, the report replaces the marker with how to pass the variable to that workflow.
+"""
 
 
 @dataclass(frozen=True)
 class CommandLine:
-    """A nyl command that a message suggests. Create it with `command`."""
+    """A nyl command that a message suggests. Create it with `command`.
+
+    The fields after `argument` are not printed. A report on GitHub uses them to suggest the equivalent workflow.
+    """
 
     name: str
     environments: tuple[str, ...] = ()
     options: tuple[tuple[str, str | None], ...] = ()
-    """Each option, without its dashes, and its value as a shell needs it. A flag has None."""
+    """Pairs such as `("unit", "db")`, or `("retry", None)` for a flag. Values must already be quoted for a shell."""
     argument: str = ""
     digests: tuple[str, ...] = ()
-    """The changes that it permits, as `UNIT=DIGEST`. A workflow takes them in place of --approve and its kin."""
+    """The changes to permit, as `UNIT=DIGEST`. A workflow takes these in place of options such as --approve."""
     is_for_review: bool = False
-    """Whether it is only a place to read a plan, as the summary of a workflow run is."""
+    """Whether the command is suggested only for reading a plan, so that a workflow run's summary can replace it."""
     branch: str = ""
-    """The release branch to start its workflow from, which may differ from the current run's branch."""
+    """The release branch to start the workflow from, which may differ from the current run's branch."""
     resumes: bool = False
-    """Whether it ends a pause, for which a workflow needs an approval."""
+    """Whether the command ends a pause, for which a workflow needs an approval."""
 
     @property
     def environment(self) -> str:
-        """The only environment, or ''. Several give `dev -e prod`, which equals no environment's name."""
+        """The text after `-e`, if any: `dev`, or `dev -e prod` for two. Only the former can match a name."""
         return " -e ".join(self.environments)
 
     @property
@@ -115,7 +130,10 @@ class CommandLine:
         return [value for name, value in self.options if name == option and value is not None]
 
     def with_options(self, **options: str | bool | Sequence[str] | None) -> "CommandLine":
-        """Append the options that are not given yet. False and empty values are skipped, and a list repeats one."""
+        """Return a copy with more options: `unit=["a", "b"], retry=True` adds `--unit a --unit b --retry`.
+
+        An option is skipped if the command already has it, or if its value is false or empty.
+        """
         added: list[tuple[str, str | None]] = []
         for keyword, value in options.items():
             option = keyword.replace("_", "-")
@@ -149,14 +167,14 @@ def parse_command(line: str) -> CommandLine:
 
 
 def listed(texts: Iterable[object], most: int = 20) -> Sentence:
-    """Join texts as `enumerated` does, but keep their typed parts."""
+    """Join up to `most` texts with commas, keeping their parts, and count the rest: `a, b and 3 more`."""
     items = list(texts)
     shown = (Sentence(", " if index else "", item) for index, item in enumerate(items[:most]))
     return Sentence(*shown, f" and {len(items) - most} more" if len(items) > most else "")
 
 
 def clauses_of(text: object) -> tuple[object, ...]:
-    """Return the clauses of a list, or else the text as its only clause."""
+    """Return the parts of a `Clauses`. Any other text is a single clause."""
     return text.parts if isinstance(text, Clauses) else (text,)
 
 
@@ -181,14 +199,14 @@ def commands_of(text: object) -> Iterator[CommandLine]:
 
 
 def map_parts(text: str, change: Callable[[object], object]) -> str:
-    """Apply a function to each typed part of a text. Strings stay as they are."""
+    """Replace each part that is not a string with `change(part)`, in nested sentences too."""
     if not isinstance(text, Sentence):
         return text
     return type(text)(*(map_parts(part, change) if isinstance(part, str) else change(part) for part in text.parts))
 
 
 def map_commands(text: str, change: Callable[[CommandLine], object]) -> str:
-    """Apply a function to each command in a text."""
+    """Replace each command with `change(command)`, including the commands in a phrase's `text`."""
 
     def visit(part: object) -> object:
         if isinstance(part, Phrase):

@@ -1,6 +1,11 @@
-"""The trace of `nyl --verbose`: Git and tool command lines, and errors, including those that nyl handles.
+"""Write the trace of `nyl --verbose`: the command lines of Git and tools, and all errors, even handled ones.
 
-It never contains environment variables or stdin. Every command imports this module, so masking is imported on demand.
+    helm pull --password '***' 'https://***@example.com/chart'
+
+The CLI calls `enable_trace`. After that, `trace_command` and `trace_error` each write one entry. They mask the secrets
+that nyl knows, and values that look like credentials. The trace never lists environment variables or stdin.
+
+Every command imports this module, so masking is imported on demand.
 """
 
 import re
@@ -18,6 +23,7 @@ _SENSITIVE_WORD = (
 )
 _SENSITIVE_ASSIGNMENT = rf"""{_SENSITIVE_WORD}[\w-]*["']?\s*[=:]"""  # `password=` or `token_id":`
 _SENSITIVE_OPTION = rf"-[\w-]*{_SENSITIVE_WORD}"  # `--client-secret`
+# A quoted string or one word, with any HTTP authentication scheme before it: `"a b"` or `Bearer abc`.
 _VALUE = r"""(?:authorization: *)?(?:(?:basic|bearer|token) +)?(?:"(?:[^"\\]|\\.)*"|'[^']*'|\S+)"""
 
 _write: Callable[[str], None] | None = None
@@ -26,7 +32,10 @@ _traces_errors = ContextVar("traces_errors", default=True)
 
 
 class TracedError(Exception):
-    """An error that is traced when it is created, so that no handler can hide it. `label` precedes the message."""
+    """An error that adds itself to the trace when it is created, so it appears there even if nyl catches it.
+
+    With a `label`, such as an error code, the error's text is `label: message`.
+    """
 
     def __init__(self, message: str = "", label: str = "") -> None:
         super().__init__(f"{label}: {message}" if label else message)
@@ -83,7 +92,7 @@ def trace_command(argv: Sequence[str], variables: Mapping[str, str]) -> None:
 
     from nyl.core.masking import MASK
 
-    # The command's error may quote them too.
+    # Keep these credentials masked in later entries too, because an error from the command may quote them.
     hide_credentials(variables)
     masker = _masker()
     words = []
@@ -91,6 +100,7 @@ def trace_command(argv: Sequence[str], variables: Mapping[str, str]) -> None:
     for previous, argument in zip(("", *argv), map(str, argv), strict=False):
         follows_sensitive_option = re.fullmatch(f"(?i){_SENSITIVE_OPTION}", str(previous))
         word = MASK if follows_sensitive_option else _masked(argument, masker)
+        # In `password=a b`, the whole rest of the argument is the value.
         word = re.sub(f"(?is)({_SENSITIVE_ASSIGNMENT}).+", rf"\1{MASK}", word)
         words.append(shlex.quote(word) if word.isprintable() else repr(word))
     write(" ".join(words))
@@ -104,6 +114,8 @@ def trace_error(message: str, label: str = "") -> None:
     from nyl.core.masking import MASK
 
     text = _masked(message, _masker())
+    # Mask only the value after `password=` or `--password `, because the message continues after it. "secrets: " is
+    # exempt, since it is prose in messages such as "Cannot read secrets: a.yaml".
     before_value = rf"(?!secrets: )({_SENSITIVE_ASSIGNMENT} *|(?<![\w-]){_SENSITIVE_OPTION} +)"
     text = re.sub(f"(?i){before_value}{_VALUE}", rf"\1{MASK}", text)
     write(f"error {label}: {text}" if label else f"error: {text}")

@@ -1,4 +1,9 @@
-"""Concurrent work in a run: cancellation of its tools, and worker threads."""
+"""Run work concurrently, and cancel the tools (such as Terraform or a script) that it has started.
+
+* `CancellationToken` passes Ctrl-C or SIGTERM on to the threads that supervise tools.
+* `Background` runs one function in a thread.
+* `WorkerPool` shares a limited number of threads, for example among the units of several environments.
+"""
 
 import os
 import signal
@@ -18,7 +23,7 @@ CANCELLING_SIGNALS = tuple(number for number in signal.Signals if number.name in
 T = TypeVar("T")
 
 Job = Generator[None, Any, T]
-"""A coroutine for `WorkerPool.run`. It waits for its tasks with `yield from pool.map(...)`."""
+"""A generator that `WorkerPool.run` drives. Each `yield` waits for one of the job's tasks, and receives its Future."""
 
 
 class CancellationToken:
@@ -47,6 +52,7 @@ class CancellationToken:
     def cancel(self, number: int = signal.SIGTERM) -> None:
         """Forward a signal to running tools, sending SIGHUP as SIGTERM. A second call ends their grace period."""
         forwarded = signal.SIGINT if number == signal.SIGINT else signal.SIGTERM
+        # Count the calls instead of testing `requested`: a second signal's handler can run before that flag is set.
         earlier_calls = next(self._call_counter)
         if earlier_calls:
             self.second_signal = forwarded
@@ -85,8 +91,17 @@ class Background(Generic[T]):
 class WorkerPool:
     """Runs jobs on the calling thread, and their tasks on up to `size` worker threads.
 
-    Jobs take turns, so the data that they share needs no lock, and a signal interrupts the one that is running. A job
-    starts only when a worker is idle, which limits how many are in memory at once.
+    A job is a generator, such as the work for one environment. A task is a blocking function, such as one unit's work:
+
+        def plan(units):
+            plans = yield from pool.map(lambda unit: partial(plan_unit, unit), units)
+            return summarize(plans)
+
+        summaries = pool.run({"dev": plan(dev_units), "prod": plan(prod_units)})
+
+    While one job waits in `pool.map`, another continues. Only one job runs at a time, so the data that jobs share needs
+    no lock, and a signal interrupts the running job. A job starts only when a worker is idle, which limits how many
+    jobs are in memory at once.
     """
 
     def __init__(self, size: int) -> None:
@@ -105,9 +120,10 @@ class WorkerPool:
     ) -> dict[str, T]:
         """Start the jobs in order, each after those that it `needs`, and return their results in the same order.
 
-        An exception such as KeyboardInterrupt drops the queued tasks, triggers `cancellation`, and awaits the others.
+        An exception such as KeyboardInterrupt triggers `cancellation`, drops queued tasks, and waits for running ones.
         """
         results: dict[str, T] = {}
+        # Maps each job to the jobs that it needs. Needs that are not among `jobs` are ignored.
         unstarted = {name: jobs.keys() & (needs or {}).get(name, ()) for name in jobs}
         try:
             while len(results) < len(jobs):
@@ -137,9 +153,10 @@ class WorkerPool:
         names: Collection[str],
         needs: Mapping[str, Set[str]] | None = None,
     ) -> Job[dict[str, T]]:
-        """Run one task per name, and return the results in name order. `task_of` runs on the job's thread.
+        """Run one task per name, and return the results sorted by name. Use it in a job, with `yield from`.
 
-        A task is created once those that it `needs` have ended. The first error by name is raised after all have ended.
+        `task_of(name)` returns the task. It is called on the job's thread, once the tasks in `needs[name]` have ended.
+        If tasks fail, the others still run. The error of the alphabetically first failed task is then raised.
         """
         if not names:
             return {}
@@ -180,7 +197,7 @@ class WorkerPool:
 
 
 class _Flag:
-    """A one-time event that can be polled."""
+    """An event that is set once, by `raise_`. Test it with `up`, or wait for it with `poll()` on its `fileno`."""
 
     def __init__(self) -> None:
         self._read, self._write = os.pipe()

@@ -1,7 +1,13 @@
-"""Temporary directories, and cleanup of those left by killed processes.
+"""Create temporary directories, and remove those that a killed nyl process left behind.
 
-A directory stays locked while its process runs, or a tool or watchdog that inherited the lock. Its name includes the
-machine's ID, so machines that share a temporary directory remove only their own.
+Use `scratch_folder`, or `make_folder` followed by `drop_folder`. A directory's name looks like
+`nyl-<purpose>-<machine ID>-<random>`.
+
+A file lock on the directory shows that it is in use. nyl holds the lock, and the tools that work there inherit it. So
+does their watchdog, the process that supervises a tool if nyl is killed. The kernel releases the lock when all of them
+have exited, and the `sweep` of a later nyl process then removes the directory.
+
+Machines may share a temporary directory, so `sweep` removes only the directories with this machine's ID.
 """
 
 import os
@@ -30,22 +36,23 @@ _descriptors_mutex = threading.Lock()
 _lock_descriptors: dict[Path, int] = {}
 """The open descriptor that holds the lock, for each of this process's directories."""
 _links: dict[Path, Path] = {}
-"""The links that `short_path` created, by their target. Each is in a temporary directory of its own."""
+"""The symlink that `short_path` created for a directory. Each link is in a separate temporary directory."""
 
 
 def make_folder(what: str) -> Path:
-    """Create a private directory `nyl-<what>-…` and return its real path. Raises OSError.
+    """Create a private directory and return its real path. `what` is the purpose in its name. Raises OSError.
 
-    The first call also starts the cleanup of abandoned directories.
+    The first call also starts `sweep` in the background.
     """
     return _make_folder(what, Path(tempfile.gettempdir()))
 
 
 def short_path(path: Path) -> Path:
-    """Return a path to a subdirectory of a temporary directory that is short enough for TMPDIR, if possible.
+    """Shorten the path of an entry in one of this process's directories, so that a tool can use it as TMPDIR.
 
-    Tools create sockets in TMPDIR. A long path is replaced by one through a link in /tmp, so the files stay on the
-    disk that the user chose. The link is removed with the temporary directory.
+    Tools create sockets in TMPDIR, and a socket's path must be short. So `/very/long/nyl-…/tmp` becomes
+    `/tmp/nyl-link-…/to/tmp`, where `to` is a symlink, and the files stay on the disk that the user chose. `drop_folder`
+    removes the link too. Returns `path` itself if it is short enough or the link cannot be created.
     """
     folder = path.parent
     if len(os.fsencode(path)) <= _MAX_TMPDIR_BYTES or folder not in _lock_descriptors:
@@ -69,6 +76,7 @@ def _make_folder(what: str, parent: Path) -> Path:
                 _lock_descriptors[folder] = descriptor
             return folder
         shutil.rmtree(folder, ignore_errors=True)
+    # Locking failed each time. Omit the machine ID, so that `sweep` does not treat the directory as abandoned.
     return Path(tempfile.mkdtemp(prefix=f"nyl-{what}-", dir=real_parent))
 
 
@@ -113,7 +121,7 @@ def inherited_locks(*paths: Path) -> tuple[int, ...]:
 
 @contextmanager
 def duplicated_locks() -> Iterator[tuple[int, ...]]:
-    """Provide the lock descriptors of all directories, as copies that stay valid if another thread removes one."""
+    """Provide copies of all lock descriptors. A copy stays open even if another thread calls `drop_folder`."""
     with ExitStack() as stack:
         copies = []
         with _descriptors_mutex:
@@ -124,7 +132,7 @@ def duplicated_locks() -> Iterator[tuple[int, ...]]:
 
 
 def sweep(place: Path) -> None:
-    """Remove this user's abandoned temporary directories in `place`."""
+    """Remove this user's temporary directories in the directory `place`, except those that are still locked."""
     pattern = re.compile(rf"nyl-[a-z]+-{_machine_id()}[0-9a-f]*-[a-z0-9_]+")
     with suppress(OSError), os.scandir(place) as entries:
         for entry in entries:
@@ -134,7 +142,7 @@ def sweep(place: Path) -> None:
 
 @cache
 def start_sweep(place: Path) -> Background[None]:
-    """Start the background cleanup of `place`, once per process."""
+    """Start `sweep(place)` in a thread, once per process."""
     return Background(lambda: sweep(place))
 
 
@@ -157,6 +165,7 @@ def _lock_directory(folder: Path) -> int | None:
     except OSError:
         return None
     with suppress(OSError):
+        # Once locked, check that the path still leads to the directory that was opened. A sweep may have removed it.
         if try_lock(descriptor) and os.path.samestat(os.fstat(descriptor), folder.lstat()):
             return descriptor
     os.close(descriptor)

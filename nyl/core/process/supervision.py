@@ -1,4 +1,13 @@
-"""Supervise a child process until it and its process group have exited."""
+"""Supervise a tool, such as Terraform or a script, until it and its process group have exited.
+
+The caller starts the tool with `start_detached`, in a new session, so the tool's process ID is also its group's ID.
+`Supervision(...).result()` then polls in one loop for four events:
+
+* Output is passed to the callbacks of the `ToolCall`.
+* A timeout or cancellation starts a `Shutdown`, which schedules the signals for the group, ending with SIGKILL.
+* A second cancellation shortens that schedule.
+* The tool's exit ends the loop. Children that remain in its group get some time to exit, and are then killed.
+"""
 
 import io
 import os
@@ -18,10 +27,12 @@ from nyl.core.process.shutdown import Shutdown
 from nyl.core.tool_result import ToolResult
 
 _PROC = Path("/proc")
+# Indexes into the fields of /proc/PID/stat that follow the program name.
 _STAT_STATE = 0
 _STAT_PARENT = 1
 _STAT_GROUP = 2
 _STAT_FLAGS = 6
+# Linux's process flags: the process is exiting, and it has forked but not called exec.
 _PF_EXITING = 0x4
 _PF_FORKNOEXEC = 0x40
 
@@ -44,7 +55,7 @@ class ToolCall(Struct, frozen=True):
     cwd: Path
     variables: Mapping[str, str]
     public: Callable[[bytes], None]
-    """Receives interleaved stdout and stderr, or only stderr if stdout is captured."""
+    """Receives the output to show: stderr, interleaved with stdout unless `capture_stdout` or `stdout` is set."""
     cancellation: CancellationToken
     deadline: float | None = None
     grace: float = GRACE_SECONDS
@@ -55,7 +66,7 @@ class ToolCall(Struct, frozen=True):
     capture_filter: Callable[[bytes], bytes] | None = None
     """If set, receives each chunk of captured stdout and returns the bytes to keep."""
     stops_with_sigint: bool = False
-    """Whether the tool shuts down as Terraform does. See `nyl.core.process.shutdown`."""
+    """Whether to stop the tool with SIGINT, whichever signal nyl received. Other signals kill Terraform's providers."""
 
 
 class Supervision:
@@ -128,6 +139,7 @@ class Supervision:
 
     def _poll_timeout_ms(self) -> int | None:
         wake_times = [at for at in (self._shutdown.next_at, self._deadline) if at is not None]
+        # Only a pidfd reports an exit to `poll`. Check periodically if there is none, or when waiting for children.
         if self._exit_fd is None or self._has_exited:
             wake_times.append(time.monotonic() + _POLL_SECONDS)
         if not wake_times:
@@ -156,6 +168,7 @@ class Supervision:
         try:
             pid, status = os.waitpid(self._pid, wait_options)
         except ChildProcessError:
+            # The tool was reaped elsewhere, or is not a child: if nyl is killed, a watchdog process runs this code.
             return not _is_running(self._pid)
         if pid == 0:
             return False
@@ -181,7 +194,10 @@ class Supervision:
         self._streams[descriptor](data)
 
     def _read_earlier_stdout(self) -> None:
-        """Pass on what the tool wrote to stdout before its stderr, because it may mask a value in the latter."""
+        """Deliver pending stdout before a chunk of stderr.
+
+        A script may print `::add-mask::VALUE` to stdout and then the value to stderr. The mask must arrive first.
+        """
         if self._stdout not in self._streams:
             return
         try:
@@ -211,7 +227,7 @@ class Supervision:
         """Kill the rest of the tool's group. The group ID cannot be reused while it has members."""
         group = self._pid
         if self._timed_out or self._cancelled:
-            # The tool may be only a wrapper, so its children get the rest of the shutdown.
+            # The tool may be a wrapper script whose child is still shutting down. Continue the schedule of signals.
             while self._shutdown.next_at is not None and group_is_alive(group):
                 self._step()
         else:
@@ -222,6 +238,7 @@ class Supervision:
         self._drain_until(time.monotonic() + _DRAIN_SECONDS, lambda: not self._streams)
 
     def _drain_until(self, end: float, done: Callable[[], bool]) -> None:
+        """Read output until `done()` is true or the time `end` is reached. Other events are ignored."""
         while not done():
             remaining = end - time.monotonic()
             if remaining <= 0:
@@ -298,6 +315,7 @@ def _died_before_exec(pid: int) -> bool:
     fields = _stat(str(pid))
     if not fields or int(fields[_STAT_PARENT]) != os.getpid():
         return False
+    # PF_FORKNOEXEC is not enough: Popen can return during a successful exec, before the kernel has cleared that flag.
     flags = int(fields[_STAT_FLAGS])
     return bool(flags & _PF_FORKNOEXEC and flags & _PF_EXITING)
 

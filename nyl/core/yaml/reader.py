@@ -1,6 +1,12 @@
-"""Build values from libyaml parser events, within strict rules and size limits.
+"""Parse YAML into dicts, lists and scalars, with strict rules and size limits.
 
-Values do not keep their positions. Finding a value's line is slow, so it is done only for diagnostics.
+    for value, first_line in Reader("web.yaml", limit=1_000_000).documents(data): ...
+
+libyaml turns the text into events, such as "mapping starts" or "scalar", and `Reader._value` builds values from them
+recursively. A *plain* scalar is one without quotes or a block indicator. `ScalarRules` decide its type.
+
+Values do not keep their positions. `find_line` parses the file again to locate a value, which is slow, so it is used
+only for diagnostics.
 """
 
 from collections.abc import Callable, Collection, Iterator
@@ -37,10 +43,13 @@ _TYPE_TAGS = frozenset(
 class Reader:
     """Parses one file, raising NYL-YAML-INVALID at the first problem.
 
-    `rules` resolves scalars. `offset` is added to reported lines when parsing part of a file. With
-    `on_duplicate`, which receives the key and line, the last duplicate key wins. `text_fields` are the key paths of
-    collections whose scalars end up as text, such as command arguments, and therefore keep their spelling. With
-    `on_unknown_tag`, which receives the tag and line, such a tag is ignored and its scalar is a string.
+    * `limit` is the maximum number of nodes after expanding aliases, and `depth` is the maximum nesting.
+    * `rules` resolves scalars. The default is YAML 1.2, and Kubernetes manifests use kubectl's rules.
+    * `offset` is added to reported lines when parsing part of a file.
+    * `on_duplicate(key, line)` is called for a duplicate key instead of raising an error. The last value wins.
+    * `text_fields` are the key paths of lists and mappings whose entries are passed on as text. With
+      `("spec", "command")`, the `0755` in `command: [chmod, 0755, run.sh]` stays a string.
+    * `on_unknown_tag(tag, line)` is called for an unknown tag instead of raising an error. Its scalar is a string.
     """
 
     def __init__(
@@ -67,11 +76,12 @@ class Reader:
         self._key_path: list[str] = []
         """The mapping keys that lead to the current value."""
         self._literal_keys: set[str] = set()
-        """The keys seen so far that the rules leave unchanged."""
+        """A cache of the keys that the rules leave unchanged. A repeated key need not be resolved again."""
         self._alias_bytes = 0
         self._measured: dict[int, tuple[int, int, Any]] = {}
         """The size, depth and value of aliased collections, by `id`. Keeping the value prevents reuse of its `id`."""
         self._anchors: dict[str, tuple[Any, int]] = {}
+        """The value and number of nodes of each anchor in the current document."""
 
     def documents(self, data: bytes) -> Iterator[tuple[Any, int]]:
         """Yield each document's value and first line."""
@@ -83,6 +93,7 @@ class Reader:
 
             mark = error.problem_mark or error.context_mark
             start = _marked_line(error.context_mark or mark)
+            # If a Git conflict marker or a no-break space caused the error, report that instead of libyaml's message.
             if line_and_stray := find_stray_text(text.decode(), start, _marked_line(mark)):
                 line, stray = line_and_stray
                 self._reject(stray.reason, line, stray.fix, malformed=True, is_stray_text=True)
@@ -137,6 +148,7 @@ class Reader:
         result: dict[str, Any] = {}
         key_events: dict[str, Any] = {}
         while type(event := parser.get_event()) is not MappingEndEvent:
+            # PyYAML sets `implicit[0]` if a scalar's type follows from its text, as for a plain one without a tag.
             is_implicit = type(event) is ScalarEvent and event.implicit[0]
             if is_implicit and event.value == "<<" and self._rules.merges:
                 merged = self._merged(event, self._value(parser, parser.get_event(), depth))
@@ -168,6 +180,7 @@ class Reader:
         return result
 
     def _merged(self, event: Any, value: Any) -> dict[str, Any]:
+        """Combine the mappings of `<<: *a` or `<<: [*a, *b]`. Earlier mappings take precedence."""
         merged: dict[str, Any] = {}
         for mapping in reversed(value if isinstance(value, list) else [value]):
             if not isinstance(mapping, dict):
@@ -213,12 +226,14 @@ class Reader:
 
     def _stays_text(self, text: str, depth: int) -> bool:
         """Return whether a plain scalar is an entry of one of the `text_fields`, and must be read as a string."""
+        # `depth` counts the lists and mappings around the scalar, but only mappings add to the key path.
         collection_path = tuple(self._key_path[: depth - 1])
         if collection_path not in self._text_fields:
             return False
         is_list_item = len(self._key_path) < depth
         if is_list_item:
             return text not in ("", "null")
+        # A mapping's value keeps its type, unless it is a number such as `+2`, which would be printed as `2`.
         return loses_spelling(text)
 
     def _record_anchor(self, event: Any, nodes_at_start: int, value: Any) -> Any:
@@ -256,6 +271,7 @@ class Reader:
             return len(str(value).encode()), 0
         if id(value) not in self._measured:
             items = [*value, *value.values()] if isinstance(value, dict) else value
+            # The extra (0, 0) covers an empty collection.
             sizes, depths = zip((0, 0), *map(self._size_and_depth, items), strict=True)
             self._measured[id(value)] = (sum(sizes), max(depths) + 1, value)
         size, depth, _value = self._measured[id(value)]
@@ -267,6 +283,7 @@ class Reader:
     def _reject(
         self, reason: str, line: int, fix: str, *, malformed: bool = False, is_stray_text: bool = False
     ) -> NoReturn:
+        """Raise the error. Unless `malformed`, the YAML is valid but unsupported. `line` is 0 if it is unknown."""
         raise YamlError(
             Location(self._file, line and line + self._offset),
             reason,
@@ -277,7 +294,10 @@ class Reader:
 
 
 def find_line(data: bytes, index: int, pointer: str) -> int:
-    """Return the one-based line of a pointer in document `index`, or of its nearest parent; 0 if unreadable."""
+    """Return the one-based line of a JSON pointer, such as `/spec/env`, in document `index` of a file.
+
+    If the field is missing, return the line of its nearest parent. If the file cannot be parsed, return 0.
+    """
     try:
         node = next(islice(yaml.compose_all(data.decode("utf-8-sig"), Loader=yaml.CSafeLoader), index, None), None)
     except (yaml.YAMLError, UnicodeDecodeError, RecursionError):

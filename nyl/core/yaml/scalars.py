@@ -1,4 +1,11 @@
-"""Resolve plain scalars using the YAML 1.2 core schema, and reject ambiguous numbers with a YAML error."""
+"""Resolve plain (unquoted) YAML scalars to values, and define the size limits and the error for YAML files.
+
+`plain_value` follows the YAML 1.2 core schema: `true` is a boolean, `0x1F` is 31 and `yes` is a string. But it rejects
+numbers that may be meant as strings. For example, the version `1.10` would silently become 1.1.
+
+The YAML reader resolves scalars through `ScalarRules`. `StrictRules` is the default, `SpellingRules` is for secrets
+files, and `StoredRules` is for the files that nyl wrote.
+"""
 
 import math
 import re
@@ -35,7 +42,10 @@ DEPTH_LIMIT = 200
 """The maximum nesting of a file."""
 
 STORED_DEPTH_LIMIT = 320
-"""The maximum nesting that nyl writes and reads back. It fits a spec with a referenced output at its deepest level."""
+"""The maximum nesting of the files that nyl writes and reads back.
+
+It exceeds `DEPTH_LIMIT` because nyl may insert another unit's nested output at the deepest level of a spec.
+"""
 
 
 class YamlError(NylError):
@@ -45,7 +55,8 @@ class YamlError(NylError):
         self, location: Location, reason: str, fix: str, *, unsupported: bool = False, is_stray_text: bool = False
     ) -> None:
         problem = "uses unsupported YAML" if unsupported else "is not valid YAML"
-        # The reason quotes the document, which can contain a password that no masker knows.
+        # The reason quotes the document, which can contain a password that nyl does not know to mask. So the
+        # trace of --verbose gets the message without the reason, instead of the entry that NylError would add.
         with untraced_errors():
             super().__init__(Code.YAML_INVALID, f"{location} {problem}: {reason}.", fix, location=location)
         trace_error(f"{location} {problem}.", Code.YAML_INVALID.value)
@@ -54,7 +65,7 @@ class YamlError(NylError):
 
 
 class ScalarRefused(ValueError):
-    """An ambiguous or unsupported scalar. `meant` is the canonical spelling if it may be a number."""
+    """An ambiguous or unsupported scalar. `meant` is how to write it as a number, such as `0o755` for `0755`."""
 
     def __init__(self, reason: str, meant: str | None = None) -> None:
         super().__init__(reason)
@@ -125,7 +136,7 @@ class SpellingRules(StrictRules):
 
 
 class StoredRules(StrictRules):
-    """Also reads integers that are too long for a source file. A tool's JSON output can contain them."""
+    """Also reads integers of more than `_MAX_DIGITS` digits, which nyl may have stored from a tool's JSON output."""
 
     def plain(self, text: str) -> Any:
         """Resolve a plain scalar."""
@@ -153,7 +164,10 @@ def plain_value(text: str) -> Any:
 
 
 def loses_spelling(text: str) -> bool:
-    """Return whether text is a number that would be written back differently."""
+    """Return whether text is a number that nyl would reject or write back differently.
+
+    That is true of `0755`, `0xFF` and `1.50`, but not of `42`, `3.0`, `true` or `abc`.
+    """
     if _FLOAT.fullmatch(text) and _round_trips(text, float(text)):
         return False
     return text not in _NULL_OR_BOOLEAN and changes_type(text, StrictRules())
@@ -166,7 +180,10 @@ def float_text(value: float) -> str:
 
 
 def changes_type(text: str, rules: ScalarRules) -> bool:
-    """Return whether unquoted text becomes null, a boolean, or a number with another spelling."""
+    """Return whether a string needs quotes, because `rules` would reject it or its value would print differently.
+
+    In addition to numbers such as `0xFF`, this includes null, booleans and `3.0`. `42` and `abc` need no quotes.
+    """
     try:
         value = rules.plain(text)
     except ScalarRefused:
@@ -177,7 +194,7 @@ def changes_type(text: str, rules: ScalarRules) -> bool:
 
 
 def exceeded_limit(value: Any) -> str | None:
-    """Describe the limit that a value would exceed as a YAML file, if any."""
+    """Describe the limit that a value would exceed as a YAML file, or return None."""
     layer = [value]  # the values at one nesting level
     nodes = 1
     for _ in range(DEPTH_LIMIT + 1):

@@ -1,6 +1,10 @@
 """Locate scalars, comments and aliases in text that is not valid YAML yet, such as a template.
 
-libyaml cannot do this: it drops comments and stops at the first error.
+For `tags: [a, "b"] # new`, `scan_spans` yields the positions of `tags`, `a`, `"b"` and `# new`. libyaml cannot do
+this: it drops comments and stops at the first error.
+
+As in the YAML specification, *flow* style is inside `[...]` or `{...}`, and *block* style is everything else. A *plain*
+scalar has no quotes, and a *block scalar* starts with `|` or `>`.
 """
 
 import json
@@ -13,20 +17,26 @@ from msgspec import Struct
 PLACEHOLDER = "\ufdd0"
 """A Unicode noncharacter that marks text to be inserted later."""
 
+# The tokens of both styles. An alternative without a named group matches text to skip.
 _SHARED_TOKENS = (
     r"(?P<comment>(?<![^ \t\n])#.*)|(?P<alias>\*[\w-]+)"
     r"|[&!][^\s,\[\]{}]*"  # an anchor or a tag
     r"|^(?P<document>---|\.\.\.)(?!\S)"
     r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')|(?P<open>[\[{])|(?P<close>[\]}])"""
 )
+# One line of a plain scalar, up to `: ` or ` #`.
 _PLAIN = r"(?>(?:[^ \t\n:]|:(?=[^ \t\n])|[ \t]++(?![#\n]|:\s|\Z))+)"
+# In flow style, a plain scalar can span lines, and also ends at a comma, bracket or brace.
 _FLOW_PLAIN = r"(?>(?:[^ \t\n:,\[\]{}]|:(?=[^\s,\[\]{}])|[ \t\n]++(?![#,\[\]{}]|:\s))+)"
+# `item` is the `-` of a list item or the `?` of an explicit key. `block` is a block scalar's header, such as `|-`.
 _BLOCK_TOKEN = re.compile(
     rf"{_SHARED_TOKENS}|(?P<item>[-?])(?!\S)|(?P<block>[|>][-+\d]*(?!\S).*)|(?![ \t])(?P<plain>{_PLAIN})", re.MULTILINE
 )
+# Skips the colon in `{"a":1}`, which needs no space after a quoted key.
 _FLOW_TOKEN = re.compile(rf"""{_SHARED_TOKENS}|(?<=["']):|(?![ \t\n])(?P<plain>{_FLOW_PLAIN})""", re.MULTILINE)
 _KEY_COLON = re.compile(r"[ \t]*:(?!\S)")
 _NEXT_LINE_INDENT = re.compile(r"(?: *\n)+( *)")
+# Group 1 is a surrogate pair, such as `\ud83d\ude00`. Other escapes match too, so that `\\` is consumed as a whole.
 _ESCAPE = re.compile(r"(\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})|\\.")
 
 
@@ -37,7 +47,7 @@ class Span(Struct, frozen=True):
     start: int
     end: int
     parent: int
-    """The column of the preceding key or list dash."""
+    """The column of the preceding key or list dash. Further lines of a scalar are indented more than this."""
     in_flow: bool
     is_key: bool
 
@@ -71,6 +81,7 @@ def line_prefix(text: str, position: int) -> str:
 def flow_text(value: Any) -> str:
     """Write plain data as one line of YAML, with all strings in double quotes."""
     text = json.dumps(value, ensure_ascii=False)
+    # JSON allows these characters unescaped, but YAML rejects them or treats them specially.
     return re.sub("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]", lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
@@ -104,14 +115,17 @@ def _is_valid(text: str) -> bool:
 
 
 def _plain_scalar_end(text: str, start: int, first_line_end: int, parent_column: int) -> int:
+    # A placeholder that starts a line does not continue on the following lines.
     if text[start] == PLACEHOLDER and not line_prefix(text, start).strip():
         return first_line_end
+    # The scalar continues on each line that is indented more than its parent, and is not a comment, item or key.
     continuation = rf"(?:[ \t]*\n)+ {{{parent_column + 1},}}+(?!#|- ){_PLAIN}(?![ \t]*:)"
     return _skip_repeated(continuation, text, first_line_end)
 
 
 def _block_scalar_end(text: str, header: re.Match[str], parent_column: int) -> int:
     indentation = parent_column + 1
+    # The first non-blank line sets the indentation, unless the header specifies it, as `|2` and `|-2` do.
     first_line = _NEXT_LINE_INDENT.match(text, header.end())
     is_explicit = any(character.isdigit() for character in header[0][:3])
     if first_line and not is_explicit:

@@ -1,8 +1,13 @@
-"""Write deterministic YAML through the libyaml emitter.
+"""Write deterministic YAML through the libyaml emitter. The entry point is `write`.
 
-libyaml avoids literal blocks for strings with trailing spaces, tabs or non-BMP characters, although parsers accept
-them. To keep such strings readable, those characters pass through the emitter as private-use placeholders. Private-use
-characters in the input are escaped.
+A multi-line string is most readable as a literal block (`|`). libyaml falls back to double quotes if the string has
+trailing spaces, tabs or characters above U+FFFF, although parsers accept these in a block. So `escape_block` replaces
+them with private-use characters before emitting, and `restore_placeholders` reverses that in the output:
+
+    a space at the end of a line     U+E000
+    a tab                            U+E002
+    an emoji or other above U+FFFF   its two UTF-16 surrogates, each shifted into U+E800..U+EFFF
+    U+E000..U+EFFF in the input      U+E001, followed by that character
 """
 
 import io
@@ -34,16 +39,20 @@ _SURROGATE_SHIFT = 0xE800 - 0xD800
 _PRIVATE_USE = re.compile("[\ue000-\uefff]")
 _PRIVATE_USE_RUN = re.compile("[\ue000-\uefff][\ue000-\uefff]*")  # searched much faster than with `+`
 _NEEDS_PLACEHOLDER = re.compile("[\t\ue000-\uefff\U00010000-\U0010ffff]")
+# The groups are: an escaped input character, a space or tab, and the high and low surrogate.
 _ANY_PLACEHOLDER = re.compile("\ue001([\ue000-\uefff])|([\ue000\ue002])|([\ue800-\uebff])([\uec00-\uefff])")
 
-# Safe without quotes: cannot be a number or date in either YAML version, and contains no terminator.
+# Text that needs no quotes, such as `nginx:1.25`. It is not a number or date in YAML 1.1 or 1.2, and has no `: ` or
+# ` #`, which would end the scalar.
 _PLAIN = re.compile(r"(?:[A-Za-z_/]|\./)(?:[A-Za-z0-9_./@+=,*%~^(){}\[\]<>$;&|-]++|:(?=[^ ])|[ ](?=[^ #]))*", re.ASCII)
 _RESERVED_WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 # A literal block may start with spaces or blank lines; the emitter adds an indentation indicator.
 _BLOCK_START = re.compile(r"\n* *\S")
+# Control characters and others that only double quotes can escape.
 _NEEDS_DOUBLE_QUOTES = re.compile(
     "[\\x00-\\x09\\x0b-\\x1f\\x7f-\\xa0\\u2028\\u2029\\ufeff\\ud800-\\udfff\\ufffe\\uffff\\U00010000-\\U0010ffff]"
 )
+# The same, except for tabs and characters above U+FFFF, which have placeholders.
 _FORBIDDEN_IN_BLOCK = re.compile(
     "[\\x00-\\x08\\x0b-\\x1f\\x7f-\\xa0\\u2028\\u2029\\ufeff\\ud800-\\udfff\\ufffe\\uffff]"
 )
@@ -56,7 +65,10 @@ _MAPPING_END = MappingEndEvent()
 
 
 def write(value: Any, literal_blocks: bool = True) -> str:
-    """Serialise one document. Raises ValueError or TypeError for unsupported values."""
+    """Serialise one document. Raises ValueError or TypeError for unsupported values.
+
+    With `literal_blocks=False`, a multi-line string is written on one line, in double quotes.
+    """
     stream = io.StringIO()
     emitter = yaml.CBaseDumper(stream, allow_unicode=True, width=_UNLIMITED_WIDTH)
     emitter.emit(StreamStartEvent())
@@ -73,6 +85,7 @@ def _emit(emit: Any, value: Any, literal_blocks: bool, depth: int = 0) -> None:
     kind = type(value)
     if depth >= STORED_DEPTH_LIMIT:
         raise ValueError(f"data nested more than {STORED_DEPTH_LIMIT} levels deep cannot be written")
+    # The `kind is` tests are only a fast path for the exact types.
     if kind is str or isinstance(value, str):
         emit(_block_or_inline_event(str(value)) if literal_blocks else _inline_event(str(value)))
     elif kind is dict or isinstance(value, Mapping):
@@ -92,6 +105,7 @@ def _emit(emit: Any, value: Any, literal_blocks: bool, depth: int = 0) -> None:
             _emit(emit, item, literal_blocks, depth + 1)
         emit(SequenceEndEvent())
     else:
+        # The arguments are the anchor, the tag, and whether the tag may be omitted for a (plain, quoted) scalar.
         emit(ScalarEvent(None, None, (True, False), _non_string_text(value)))
 
 
@@ -144,6 +158,7 @@ def escape_private_use(text: str) -> str:
 
 def escape_block(text: str) -> str:
     """Replace the characters that would prevent a literal block with placeholders."""
+    # The temporary newline makes a space at the very end count as trailing too.
     escaped = _NEEDS_PLACEHOLDER.sub(_escape, text) + "\n"
     return escaped.replace(" \n", _PLACEHOLDERS[" "] + "\n")[:-1]
 
