@@ -11,12 +11,13 @@ from nyl.core.text import counted
 from nyl.engine.model.results import AttestationStatus, Report, UnitReport
 from nyl.report.reasons import reworded
 
-if TYPE_CHECKING:  # runs without policies do not import them, so results are compared by value
+if TYPE_CHECKING:
     from nyl.engine.model.policies import PolicyResult
 
 _POLICY_RESULTS = {"pass": "passed", "fail": "failed", "waived": "failed and was waived", "skipped": "was skipped"}
 _ENFORCEMENTS = {"deny": "denied the plan", "approval": "failed and needs a waiver", "warn": "failed (warning only)"}
-_WITHHELD = (Code.VARIABLE_WITHHELD, Code.SOURCE_INPUT, Code.SOURCE_MISSING)
+_MERGED_CODES = (Code.VARIABLE_WITHHELD, Code.SOURCE_INPUT, Code.SOURCE_MISSING)
+"""The warnings about a variable or file that units do not receive. They usually apply to every unit."""
 
 
 def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
@@ -46,18 +47,20 @@ def with_worded_messages(report: Report) -> Report:
 
 def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
     """Refer to the warning that explains a rename or a shared resource, instead of repeating or opposing its fix."""
-    renames: dict[str | None, list[Diagnostic]] = {}
+    rename_fixes: dict[str | None, list[str]] = {}
     for each in diagnostics:
         if each.code is Code.UNIT_MOVED:
-            renames.setdefault(each.environment, []).append(each)
+            rename_fixes.setdefault(each.environment, []).append(each.fix)
     shared = {(each.environment, each.unit) for each in diagnostics if each.code is Code.PREVIEW_SHARED}
 
     def explained_by(diagnostic: Diagnostic) -> Code | None:
         if diagnostic.code is Code.UNIT_RELEASED and (diagnostic.environment, diagnostic.unit) in shared:
-            return Code.PREVIEW_SHARED  # the resources' owner tears them down, so no one should delete them
-        fixes = [each.fix for each in renames.get(diagnostic.environment, ())]
-        repeats_rename = bool(fixes) and diagnostic.fix in (*fixes, Clauses(*fixes))
-        return Code.UNIT_MOVED if repeats_rename and diagnostic.code is not Code.UNIT_MOVED else None
+            return Code.PREVIEW_SHARED
+        fixes = rename_fixes.get(diagnostic.environment)
+        if not fixes or diagnostic.code is Code.UNIT_MOVED:
+            return None
+        all_fixes_joined = Clauses(*fixes)
+        return Code.UNIT_MOVED if diagnostic.fix in (*fixes, all_fixes_joined) else None
 
     return [replace(each, fix=f"see {code.value}") if (code := explained_by(each)) else each for each in diagnostics]
 
@@ -77,7 +80,7 @@ def merged_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
 
 def merge_key(diagnostic: Diagnostic) -> Diagnostic:
     """Return a value that is equal for the diagnostics that `merged_warnings` merges."""
-    is_shared = diagnostic.code in _WITHHELD and diagnostic.severity is Severity.WARNING and diagnostic.unit
+    is_shared = diagnostic.code in _MERGED_CODES and diagnostic.severity is Severity.WARNING and diagnostic.unit
     return replace(diagnostic, environment=None, unit=None) if is_shared else diagnostic
 
 
@@ -99,8 +102,9 @@ def is_removed_environment(diagnostic: Diagnostic) -> bool:
 
 def has_policy_result(unit: UnitReport, result: str, *enforcements: str) -> bool:
     """Return whether a policy with one of the enforcements had this result. Forecasts do not count."""
-    found = (each.result == result and each.enforcement in enforcements for each in unit.policies)
-    return unit.forecast is None and any(found)
+    is_provisional = unit.forecast is not None
+    matches = (policy.result == result and policy.enforcement in enforcements for policy in unit.policies)
+    return not is_provisional and any(matches)
 
 
 def is_denied(unit: UnitReport) -> bool:
@@ -110,13 +114,14 @@ def is_denied(unit: UnitReport) -> bool:
 
 def policy_sentences(unit: UnitReport) -> Iterator[tuple[str, "PolicyResult"]]:
     """Yield each policy's result with a sentence such as "Policy `cost` passed"."""
-    names = [each.name for each in unit.policies]
-    for each in unit.policies:
-        version = f" from {each.origin}" if names.count(each.name) > 1 else ""
-        words = _POLICY_RESULTS[each.result]
-        if each.result == "fail":
-            words = "failed on the preview" if unit.forecast else _ENFORCEMENTS[each.enforcement]
-        yield f"Policy `{each.name}`{version} {words}", each
+    names = [policy.name for policy in unit.policies]
+    is_provisional = unit.forecast is not None
+    for policy in unit.policies:
+        origin = f" from {policy.origin}" if names.count(policy.name) > 1 else ""
+        outcome = _POLICY_RESULTS[policy.result]
+        if policy.result == "fail":
+            outcome = "failed on the preview" if is_provisional else _ENFORCEMENTS[policy.enforcement]
+        yield f"Policy `{policy.name}`{origin} {outcome}", policy
 
 
 def failed_checks_clause(report: Report) -> str:

@@ -62,17 +62,17 @@ def row_notes(
         notes.append(f"moved from {unit.moved_from}")
 
     if medium is Medium.MARKDOWN:
-        notes += _complete_reasons(unit)
+        notes += _markdown_reasons(unit)
     elif medium is Medium.TERMINAL:
-        notes.append(_unquoted_reason(unit, diagnostics, with_reason=with_reason))
+        notes.append(_terminal_reason(unit, diagnostics, with_reason=with_reason))
     elif with_reason:
         notes.append(reason_text(unit))
     elif unit.detail:
         notes.append(pointer_to(unit.detail, diagnostics) or detail_text(unit))
     notes.append(removal_text(unit))
 
-    # On a terminal, a plan or a result lists only what the run does.
-    if unit.nyl_version and (medium is not Medium.TERMINAL or isinstance(unit.verdict, UnitState)):
+    is_status = isinstance(unit.verdict, UnitState)
+    if unit.nyl_version and (is_status or medium is not Medium.TERMINAL):
         label = "receipt written by" if medium is Medium.PIPE else "deployed with"
         notes.append(f"{label} nyl {unit.nyl_version}")
     return "; ".join(filter(None, notes))
@@ -94,14 +94,14 @@ def _public_note(unit: UnitReport) -> str:
     return ", ".join(filter(None, notes))
 
 
-def _unquoted_reason(unit: UnitReport, diagnostics: Sequence[Diagnostic], *, with_reason: bool) -> str:
-    """Return the reason and the detail, except for a detail that the unit's diagnostic quotes."""
-    if unit.wait is None and unit.detail and _is_quoted(unit, diagnostics):
+def _terminal_reason(unit: UnitReport, diagnostics: Sequence[Diagnostic], *, with_reason: bool) -> str:
+    """Return the reason and the detail, but omit a detail that the unit's diagnostic already contains."""
+    if unit.wait is None and unit.detail and _is_detail_in_diagnostic(unit, diagnostics):
         return reworded(unit.reason, unit.changed) if with_reason else ""
     return reason_text(unit) if with_reason else detail_text(unit)
 
 
-def _is_quoted(unit: UnitReport, diagnostics: Sequence[Diagnostic]) -> bool:
+def _is_detail_in_diagnostic(unit: UnitReport, diagnostics: Sequence[Diagnostic]) -> bool:
     for diagnostic in diagnostics:
         if diagnostic.unit != unit.unit:
             continue
@@ -112,8 +112,8 @@ def _is_quoted(unit: UnitReport, diagnostics: Sequence[Diagnostic]) -> bool:
     return False
 
 
-def _complete_reasons(unit: UnitReport) -> list[str]:
-    """Explain a row without its diagnostics, which a long comment collapses or omits."""
+def _markdown_reasons(unit: UnitReport) -> list[str]:
+    """Explain a row completely, because a long pull request comment collapses or omits the diagnostics."""
     notes = []
     if unit.stop is not None:
         notes.append(unit.stop.hold_reason)

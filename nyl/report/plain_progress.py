@@ -40,7 +40,7 @@ class WorkProgress(Struct):
             case WaveStarted():
                 self._waves[event.environment] = event
                 self._ended[event.environment] = 0
-            case Step() if announced_message(event) is None:
+            case Step() if announced_message(event) is None:  # a `Step` can also carry a warning
                 self.step = f"{event.environment}: {event.text}" if event.environment else event.text
 
     @property
@@ -145,7 +145,7 @@ class PlainProgress:
         self._arrangement = arrangement or InOrder()
         self._heartbeat_delay = first_word
         self._has_written = False
-        self._silence = silence
+        self._heartbeat_interval = silence
         self._work = WorkProgress()
         self._started = clock.monotonic()
         self._last_write = self._started
@@ -190,7 +190,7 @@ class PlainProgress:
                 now = self._clock.monotonic()
                 if now - self._last_write >= self._heartbeat_delay:
                     self._write(self._arrangement.aside([self._heartbeat_line(now)]), now)
-                wait = min(self._last_write + self._heartbeat_delay - now, self._silence)
+                wait = min(self._last_write + self._heartbeat_delay - now, self._heartbeat_interval)
             if self._closed.wait(max(wait, 0.01)):
                 return
 
@@ -208,7 +208,7 @@ class PlainProgress:
                 self._stream.write(f"{line}\n")
                 self._last_write = now
                 self._has_written = True
-                self._heartbeat_delay = self._silence
+                self._heartbeat_delay = self._heartbeat_interval
             self._stream.flush()
         except (OSError, ValueError):
             self._closed.set()  # continue without progress if the stream closes

@@ -40,7 +40,8 @@ def promotion_text(report: Report) -> str:
     record = report.details["record"]
     head = f"promote {record['path']}: {outcome}{' (rollback)' if record['rollback'] else ''}\n"
     fields = promotion_facts(section)
-    if facts := report.facts if terminal_width() else None:
+    facts = report.facts if terminal_width() else None
+    if facts:
         fields["version"] = fields["version"][:SHORT_ID_LENGTH]
         if "by" in fields:
             fields["by"] = person(fields["by"])
@@ -50,8 +51,8 @@ def promotion_text(report: Report) -> str:
     head += "".join(f"  {f'{name}:':10} {one_line(value)}\n" for name, value in fields.items())
     changes = "".join(f"{_diff_line(sign, name, value, facts)}\n" for sign, name, value in _diff_entries(section))
     deploy = command("reconcile", section.environment, no_destroy=record["rollback"])
-    is_gate = any(each.code is Code.PROMOTION_UNUSED for each in section.diagnostics)
-    hint = f"Run {deploy} to deploy it.\n" if outcome == "promoted" and not is_gate else ""
+    deploys_nothing = any(each.code is Code.PROMOTION_UNUSED for each in section.diagnostics)
+    hint = f"Run {deploy} to deploy it.\n" if outcome == "promoted" and not deploys_nothing else ""
     return "\n".join(filter(None, (head, changes, shipments_text(section), evidence_table(record, facts).text, hint)))
 
 
@@ -93,8 +94,13 @@ def _diff_entries(section: EnvironmentReport) -> Iterator[tuple[str, str, str]]:
     old = _contents(section.details.get("previous"))
     new = _contents(section.details["record"])
     for name in new | old:
-        sides = ((" ", new),) if old.get(name) == new.get(name) else (("-", old), ("+", new))
-        yield from ((sign, name, side[name]) for sign, side in sides if name in side)
+        if old.get(name) == new.get(name):
+            yield " ", name, new[name]
+            continue
+        if name in old:
+            yield "-", name, old[name]
+        if name in new:
+            yield "+", name, new[name]
 
 
 def _contents(record: Record | None) -> dict[str, str]:
@@ -120,31 +126,34 @@ def evidence_table(record: Record, facts: Facts | None = None) -> Table:
 
 def records_text(records: Sequence[Record], facts: Facts | None = None) -> str:
     """Format `nyl get promotions`. Each record also has the keys `environment`, `applied` and perhaps `problem`."""
-    if facts is not None and records:
-        return _recorded_promotions(records, facts)
-    rows = [
-        (
-            record["environment"],
-            record["path"],
-            f"{record['sequence']}{' (rollback)' if record['rollback'] else ''}",
-            record["sourceCommit"],
-            record.get("problem") or ("yes" if record["applied"] else "no"),
-            ", ".join(record["requested"].get("by", ())),
-            record["requested"].get("reason", ""),
-        )
-        for record in records
-    ]
+    if not records:
+        return "no promotions\n"
+    if facts is not None:
+        return _terminal_records_text(records, facts)
+    rows = [_piped_record_row(record) for record in records]
+    return Table(("Environment", "Path", "Sequence", "Source", "Applied", "By", "Reason"), rows).text
+
+
+def _piped_record_row(record: Record) -> tuple[str, ...]:
+    rollback = " (rollback)" if record["rollback"] else ""
+    applied = "yes" if record["applied"] else "no"
     return (
-        Table(("Environment", "Path", "Sequence", "Source", "Applied", "By", "Reason"), rows).text or "no promotions\n"
+        record["environment"],
+        record["path"],
+        f"{record['sequence']}{rollback}",
+        record["sourceCommit"],
+        record.get("problem") or applied,
+        ", ".join(record["requested"].get("by", ())),
+        record["requested"].get("reason", ""),
     )
 
 
-def _recorded_promotions(records: Sequence[Record], facts: Facts) -> str:
+def _terminal_records_text(records: Sequence[Record], facts: Facts) -> str:
     rows = [
         (
             record["environment"],
             record["path"],
-            f"{record['sequence']} {_notes(record['rollback'], record['applied'], record.get('problem'))}",
+            f"{record['sequence']} {_deployment_note(record['rollback'], record['applied'], record.get('problem'))}",
             ": ".join(filter(None, (_people(record["requested"].get("by", ())), record["requested"].get("reason")))),
         )
         for record in records
@@ -153,7 +162,7 @@ def _recorded_promotions(records: Sequence[Record], facts: Facts) -> str:
     return table(("ENVIRONMENT", "PATH", "PROMOTION", "BY"), rows, notes)
 
 
-def _notes(rollback: bool, applied: bool, problem: str | None) -> str:
+def _deployment_note(rollback: bool, applied: bool, problem: str | None) -> str:
     deployment = problem or ("applied" if applied else "not applied")
     return f"(rollback, {deployment})" if rollback else f"({deployment})"
 
@@ -168,7 +177,7 @@ def promotion_lines(status: PromotionStatus, facts: Facts | None) -> Iterator[st
     if record := status.record:
         yield clipped(f"  Promoted:   {commit_text(record.source_commit, facts)}")
         when = " by ".join(filter(None, (time_text(Instant.parse(record.at), facts), _people(record.by))))
-        notes = _notes(record.rollback, record.applied, record.problem)
+        notes = _deployment_note(record.rollback, record.applied, record.problem)
         yield from wrapped(f"{when}, promotion {record.sequence} {notes}", _HANGING, _HANGING)
     else:
         yield "  Promoted:   never"
@@ -195,7 +204,8 @@ def _promoted(status: PromotionStatus) -> str:
     record = status.record
     if record is None:
         return "none"
-    return f"{record.sequence}: {record.source_commit[:12]} {_notes(record.rollback, record.applied, record.problem)}"
+    note = _deployment_note(record.rollback, record.applied, record.problem)
+    return f"{record.sequence}: {record.source_commit[:12]} {note}"
 
 
 def _next_steps(status: PromotionStatus) -> Iterator[str]:

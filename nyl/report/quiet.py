@@ -41,23 +41,24 @@ def quieted(report: Report) -> Report:
 
 def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
     units = {unit.unit: unit for unit in section.units}
-    reasons = {entry.unit: _WHY_LEFT[entry.why] for entry in section.leaving}
+    why_left = {entry.unit: _WHY_LEFT[entry.why] for entry in section.leaving}
 
     def repeats_rows(diagnostic: Diagnostic) -> bool:
         if diagnostic.severity is Severity.ERROR:
             return False
-        if diagnostic.code is Code.PLAN_UNITS_LEAVING:
-            explains_exit = Exit.ERROR in section.exit_hints  # with --fail-on-leaving
-            return reasons.keys() <= units.keys() and not explains_exit
+        if diagnostic.code is Code.PLAN_UNITS_LEAVING:  # a plan's list of all removed units
+            all_have_rows = why_left.keys() <= units.keys()
+            explains_exit_code = Exit.ERROR in section.exit_hints  # with --fail-on-leaving
+            return all_have_rows and not explains_exit_code
         unit = units.get(diagnostic.unit or "")
         if unit is None:
             return False
         if diagnostic.code is Code.TEARDOWN_PENDING:
-            return unit.cause is Cause.LEAVING_CONSUMER  # the reader decides about the consumer
+            return unit.cause is Cause.LEAVING_CONSUMER
         return diagnostic.code is Code.UNIT_RELEASED and unit.verdict is Result.RELEASED
 
     kept = (each for each in with_single_fixes(section.diagnostics) if not repeats_rows(each))
-    diagnostics = tuple(_with_merged_removals(kept, reasons, units))
+    diagnostics = tuple(_with_merged_removals(kept, why_left, units))
     return replace(section, diagnostics=tuple(map(_with_fix_for_people, diagnostics)))
 
 
@@ -70,19 +71,21 @@ def _with_fix_for_people(diagnostic: Diagnostic) -> Diagnostic:
 
 
 def _with_merged_removals(
-    diagnostics: Iterable[Diagnostic], reasons: Mapping[str, str], units: Mapping[str, UnitReport]
+    diagnostics: Iterable[Diagnostic], why_left: Mapping[str, str], units: Mapping[str, UnitReport]
 ) -> Iterator[Diagnostic]:
     """Put one warning in place of those about the teardowns that one reconcile would allow."""
-    groups: dict[Diagnostic | None, list[Diagnostic]] = {}
-    for each in diagnostics:
-        is_removal = LEFT_OWNERSHIP_SET in parts_of(each.message) and any(_reconciles(each))
-        has_row = each.unit in reasons and each.unit in units
-        groups.setdefault(None if is_removal and has_row else each, []).append(each)
+    groups: dict[Diagnostic | str, list[Diagnostic]] = {}
+    for diagnostic in diagnostics:
+        is_removal = LEFT_OWNERSHIP_SET in parts_of(diagnostic.message) and any(_reconciles(diagnostic))
+        has_row = diagnostic.unit in why_left and diagnostic.unit in units
+        key = "removals" if is_removal and has_row else diagnostic
+        groups.setdefault(key, []).append(diagnostic)
     for key, group in groups.items():
-        if key is None and len(group) > 1:
-            yield _merged(group, reasons)
+        first = group[0]
+        if key == "removals" and len(group) > 1:
+            yield _merged(group, why_left)
         else:
-            yield _with_reason(group[0], reasons.get(group[0].unit or ""))
+            yield _with_reason(first, why_left.get(first.unit or ""))
 
 
 def _with_reason(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
@@ -95,20 +98,21 @@ def _with_reason(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
     return replace(diagnostic, message=message)
 
 
-def _merged(group: Sequence[Diagnostic], reasons: Mapping[str, str]) -> Diagnostic:
+def _merged(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnostic:
     names = sorted(str(each.unit) for each in group)
-    why = " or ".join(dict.fromkeys(reasons[name] for name in names))
+    why = " or ".join(dict.fromkeys(why_left[name] for name in names))
     left = f"{len(names)} units of {group[0].environment} are {why}"
     message = Sentence(left, "; their teardowns wait for ", ALLOW_TEARDOWN)
-    run = _combined(list(chain.from_iterable(map(_reconciles, group))))
+    reconcile = _combined(list(chain.from_iterable(map(_reconciles, group))))
 
-    def for_all(part: object) -> object:
+    def for_several_units(part: object) -> object:
         if isinstance(part, Phrase) and part.for_several is not None:
-            return part.for_several
-        return run if _is_reconcile(part) else part
+            return part.for_several  # such as "them" for "it"
+        return reconcile if _is_reconcile(part) else part
 
-    model = max(group, key=_review_needed)
-    return replace(model, unit=enumerated(names, _MAX_UNITS), message=message, fix=map_parts(model.fix, for_all))
+    strictest = max(group, key=_review_needed)
+    fix = map_parts(strictest.fix, for_several_units)
+    return replace(strictest, unit=enumerated(names, _MAX_UNITS), message=message, fix=fix)
 
 
 def _combined(lines: Sequence[CommandLine]) -> CommandLine:
