@@ -1,4 +1,9 @@
-"""Word what a command found for people: its diagnostics, and the results of policies and checks."""
+"""Prepare diagnostics, and the results of policies and checks, for the reports that people read.
+
+The engine writes each diagnostic so that it is complete, and several often repeat each other. For example, ten units
+may warn about one missing variable. `worded_diagnostics` merges such warnings, replaces repeated text with a reference
+such as `see NYL-UNIT-MOVED`, and rewords each unit's reason, for example to "`main.tf` changed".
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
@@ -11,6 +16,7 @@ from nyl.core.text import counted
 from nyl.engine.model.results import AttestationStatus, Report, UnitReport
 from nyl.report.reasons import reworded
 
+# A run without policies does not import their module, so this one compares strings such as "fail" instead of enums.
 if TYPE_CHECKING:
     from nyl.engine.model.policies import PolicyResult
 
@@ -21,7 +27,7 @@ _MERGED_CODES = (Code.VARIABLE_WITHHELD, Code.SOURCE_INPUT, Code.SOURCE_MISSING)
 
 
 def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
-    """Reword the reasons that diagnostics quote, and refer to another diagnostic instead of repeating its message."""
+    """Yield the diagnostics as a terminal or log shows them. `report` provides each unit's changed files and values."""
     diagnostics = with_single_fixes(merged_warnings(diagnostics))
     units = {(section.environment, unit.unit): unit for section in report.environments for unit in section.units}
     for diagnostic in diagnostics:
@@ -36,7 +42,10 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
 
 
 def with_worded_messages(report: Report) -> Report:
-    """Reword the reasons that units' diagnostics quote, without naming changed values, which may be sensitive."""
+    """Reword the diagnostics in a JSON report, which the GitHub Action turns into annotations.
+
+    Unlike `worded_diagnostics`, this merges no warnings, and omits the changed values, which may be sensitive.
+    """
 
     def worded(diagnostic: Diagnostic) -> Diagnostic:
         return replace(diagnostic, message=reworded(diagnostic.message)) if diagnostic.unit else diagnostic
@@ -46,7 +55,11 @@ def with_worded_messages(report: Report) -> Report:
 
 
 def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
-    """Refer to the warning that explains a rename or a shared resource, instead of repeating or opposing its fix."""
+    """Replace a fix with `see CODE` if the diagnostic with that code already explains what to do.
+
+    For example, a unit that was renamed without `movedFrom` causes several diagnostics with the same fix. Only
+    NYL-UNIT-MOVED keeps it.
+    """
     rename_fixes: dict[str | None, list[str]] = {}
     for each in diagnostics:
         if each.code is Code.UNIT_MOVED:
@@ -54,6 +67,8 @@ def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
     shared = {(each.environment, each.unit) for each in diagnostics if each.code is Code.PREVIEW_SHARED}
 
     def explained_by(diagnostic: Diagnostic) -> Code | None:
+        # The fix for a released unit is to delete its resources. But if a preview only shared them, their owner will
+        # tear them down.
         if diagnostic.code is Code.UNIT_RELEASED and (diagnostic.environment, diagnostic.unit) in shared:
             return Code.PREVIEW_SHARED
         fixes = rename_fixes.get(diagnostic.environment)
@@ -66,12 +81,15 @@ def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
 
 
 def displayed_severity(diagnostic: Diagnostic) -> Severity:
-    """Label a failed unit as an error. Reports keep it a warning, because the unit's result sets the exit code."""
+    """Return the severity to print, which is "error" for a unit that failed or that a policy denied.
+
+    In the report, these diagnostics are warnings, because the unit's result already sets the exit code.
+    """
     return Severity.ERROR if diagnostic.code in (Code.UNIT_FAILED, Code.POLICY_DENIED) else diagnostic.severity
 
 
 def merged_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
-    """Merge the warnings about one withheld variable or file, which usually apply to every unit, and list the units."""
+    """Merge the warnings that several units have about the same variable or file into one that lists the units."""
     groups: dict[Diagnostic, list[Diagnostic]] = {}
     for each in dict.fromkeys(diagnostics):
         groups.setdefault(merge_key(each), []).append(each)
@@ -101,7 +119,7 @@ def is_removed_environment(diagnostic: Diagnostic) -> bool:
 
 
 def has_policy_result(unit: UnitReport, result: str, *enforcements: str) -> bool:
-    """Return whether a policy with one of the enforcements had this result. Forecasts do not count."""
+    """Return whether a policy with one of the enforcements had this result. A provisional plan does not count."""
     is_provisional = unit.forecast is not None
     matches = (policy.result == result and policy.enforcement in enforcements for policy in unit.policies)
     return not is_provisional and any(matches)

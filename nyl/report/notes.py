@@ -1,7 +1,10 @@
-"""The notes that follow a unit's verdict in its row, such as "moved from db" and "`app/main.py` changed".
+"""Write the notes that follow a unit's status or result (its `verdict`) in its row of a report.
 
-Every renderer gets them from `row_notes`, so a new note is added only there. They are plain text with names in
-backticks, and still need escaping.
+The notes are a rename, the reason that the unit runs or waits, a warning about removed outputs, and a nyl version:
+
+    renamed from `web`; `app/main.py` changed; deployed with nyl 1.2.0
+
+Every renderer calls `row_notes`. The result is plain text with names in backticks, and still needs escaping.
 """
 
 import re
@@ -31,7 +34,10 @@ _DEFAULT_REASONS: dict[str, str] = {
     UnitState.RUNNING: "a run is in progress",
     Finding.ERROR: "its drift check did not finish",
 }
-"""For the verdicts that fail a job, if the report has no reason. Equal values of different enums share an entry."""
+"""Explains a verdict that fails a CI job, if the unit has no reason of its own.
+
+The keys are compared as strings, so `Result.FAILED` also matches `UnitState.FAILED`.
+"""
 
 
 class Medium(Enum):
@@ -48,10 +54,10 @@ def row_notes(
 ) -> str:
     """Return a unit's notes with semicolons between them, or ''.
 
-    `diagnostics` are shown with the row, which therefore does not repeat them. Turn off `with_reason` if the progress
-    output has already shown why the unit ran.
+    A unit has a `reason` to run, and a `detail` about its verdict, such as an error. The notes avoid repeating a detail
+    that is in the `diagnostics`. Turn off `with_reason` if the progress output has already shown the reason.
     """
-    # The page may be public, so it gets no note that can quote tool output or values.
+    # The status page may be public, so its notes must not quote tool output or values.
     if medium is Medium.STATUS_PAGE:
         return _public_note(unit)
 
@@ -71,6 +77,7 @@ def row_notes(
         notes.append(pointer_to(unit.detail, diagnostics) or detail_text(unit))
     notes.append(removal_text(unit))
 
+    # `nyl_version` is set if another version of nyl deployed the unit. On a terminal, only `nyl status` shows it.
     is_status = isinstance(unit.verdict, UnitState)
     if unit.nyl_version and (is_status or medium is not Medium.TERMINAL):
         label = "receipt written by" if medium is Medium.PIPE else "deployed with"
@@ -79,6 +86,7 @@ def row_notes(
 
 
 def _public_note(unit: UnitReport) -> str:
+    """Return a note such as "for db" (after "waiting"), "main.tf changed" or "exit code 1, retryable"."""
     if unit.wait is not None:
         return f"for {enumerated(unit.wait.producers, 2)}"
     if unit.verdict is UnitState.READY:
@@ -122,7 +130,7 @@ def _markdown_reasons(unit: UnitReport) -> list[str]:
         if changed:
             notes.append(f"{changed} of its own inputs changed")
     if unit.change_digest:
-        # The digest follows the unit's plan, so the row does not repeat it.
+        # The comment shows the change digest after the unit's plan, so the row does not repeat it.
         unit = replace(unit, reason=_without_digest(unit.reason), detail=_without_digest(unit.detail))
     notes.append(reason_text(_without_values(unit)) or _default_reason(unit))
     if unit.category and not is_denied(unit):
@@ -131,11 +139,15 @@ def _markdown_reasons(unit: UnitReport) -> list[str]:
 
 
 def _without_digest(text: str) -> str:
+    """Drop the clause "the new digest is ..." from a list of clauses."""
     return Clauses(*(clause for clause in clauses_of(text) if NEW_DIGEST not in parts_of(clause)))
 
 
 def _without_values(unit: UnitReport) -> UnitReport:
-    """Drop the changed values, which may be sensitive. The details show those that the plan does not conceal."""
+    """Drop the old and new values of changed fields, which may be sensitive, and keep the fields' names.
+
+    The unit's detailed section of the comment shows the values, except those that its plan conceals.
+    """
     if unit.changed is None:
         return unit
     values = tuple(replace(value, old=None, new=None) for value in unit.changed.values)

@@ -1,4 +1,16 @@
-"""Line-based progress for CI logs and pipes, and the messages and counts that all displays share."""
+"""Print progress line by line, for CI logs and pipes:
+
+    dev: 2 units start, 1 of 3 done
+    dev/db: started: `main.tf` changed
+        dev/db | Apply complete!
+    still running: dev/db (12.0s), dev/web (12.0s)
+
+The first line announces a *wave*, a group of units that start together. The last is a *heartbeat*, which is printed
+when there has been no output for a while.
+
+Enter a `PlainProgress` as a context manager, and call it with each event. The terminal's progress display also uses
+`WorkProgress`, `event_lines` and `elapsed`.
+"""
 
 import threading
 from collections.abc import Iterable
@@ -27,7 +39,9 @@ class WorkProgress(Struct):
     running: dict[str, float] = {}
     """Monotonic start times by unit address."""
     _waves: dict[str, WaveStarted] = {}
+    """The latest wave of each environment."""
     _ended: dict[str, int] = {}
+    """The number of units that have ended since that wave started, by environment."""
 
     def note(self, event: Event, now: float) -> None:
         """Record an event."""
@@ -55,7 +69,10 @@ class WorkProgress(Struct):
 
 
 class Arrangement(Protocol):
-    """Orders and groups progress lines. Consume each result fully before the next call."""
+    """Orders and groups progress lines. For example, on GitHub Actions each unit's output forms a collapsible group.
+
+    Consume each result fully before the next call.
+    """
 
     def arrange(self, event: Event, rendered: Iterable[str], /) -> Iterable[str]:
         """Return the lines to write for an event."""
@@ -64,7 +81,10 @@ class Arrangement(Protocol):
         """Return the lines to write for a heartbeat."""
 
     def unsuspended(self, commands: Iterable[str], /) -> Iterable[str]:
-        """Return the lines to write for commands to the CI system."""
+        """Return the lines that send commands, such as `::add-mask::`, to the CI system.
+
+        An arrangement may suspend CI commands while it prints a unit's output. It must resume them for these lines.
+        """
 
     def end(self) -> Iterable[str]:
         """Return any buffered lines."""
@@ -100,7 +120,7 @@ def elapsed(seconds: float) -> str:
 
 
 class InOrder:
-    """Passes lines through unchanged."""
+    """The default `Arrangement`, which passes lines through unchanged."""
 
     @renamed(told="rendered")
     def arrange(self, _event: Event, rendered: Iterable[str]) -> Iterable[str]:
@@ -124,7 +144,11 @@ class InOrder:
 class PlainProgress:
     """Prints unit starts, results and output, and a heartbeat when idle.
 
-    Without `steps_at_once`, steps are hidden until the first line is printed, so that fast commands stay silent.
+    The first heartbeat comes after `first_word` seconds, unless a line was printed before. From then on, a heartbeat
+    follows every `silence` seconds without output.
+
+    A `Step` event reports a slow operation, such as a fetch. If `steps_at_once` is false, steps are hidden until
+    another line has been printed, so that fast commands stay silent.
     """
 
     def __init__(
@@ -218,4 +242,5 @@ def _joined(text: str, reason: str) -> str:
     return one_line(f"{text}: {reason}" if reason else text)
 
 
+# Keep the names that earlier nyl versions exported from this module importable.
 offer_released_names(__name__)

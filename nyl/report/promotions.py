@@ -1,4 +1,12 @@
-"""Format promotions as text, and as tables that the Markdown report shares."""
+"""Format promotions as text, and as tables that the Markdown report shares.
+
+* `nyl promote` prints `promotion_text`: a list of fields, a diff against the previous promotion, and the attestations.
+* `nyl get promotions` prints `records_text`.
+* `nyl status` prints `promotion_lines` on a terminal, and `status_table` elsewhere.
+
+A `Facts` has the current time and the commits' subjects, with which a terminal shows "3 hours ago" and
+"8400718a Resize the disk". It is None for piped output, which keeps timestamps and commit IDs.
+"""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,7 +24,7 @@ from nyl.report.terminal import clipped, colored, one_line, terminal_width, wrap
 
 _HANGING = " " * len("  Promotable: ")
 Record = Mapping[str, Any]
-"""A PromotionRecord document."""
+"""A PromotionRecord, the JSON document in nyl's state that describes one promotion."""
 
 
 class Table(NamedTuple):
@@ -46,11 +54,12 @@ def promotion_text(report: Report) -> str:
         if "by" in fields:
             fields["by"] = person(fields["by"])
     else:
-        # Scripts may read this label, which matches --state-revision.
+        # Piped output calls the version `state`, as --state-revision does. Scripts may read that label.
         fields = {"state" if name == "version" else name: value for name, value in fields.items()}
     head += "".join(f"  {f'{name}:':10} {one_line(value)}\n" for name, value in fields.items())
     changes = "".join(f"{_diff_line(sign, name, value, facts)}\n" for sign, name, value in _diff_entries(section))
     deploy = command("reconcile", section.environment, no_destroy=record["rollback"])
+    # A path that promotes neither a commit nor values does not change what the target deploys.
     deploys_nothing = any(each.code is Code.PROMOTION_UNUSED for each in section.diagnostics)
     hint = f"Run {deploy} to deploy it.\n" if outcome == "promoted" and not deploys_nothing else ""
     return "\n".join(filter(None, (head, changes, shipments_text(section), evidence_table(record, facts).text, hint)))
@@ -64,7 +73,7 @@ def _diff_line(sign: str, name: str, value: str, facts: Facts | None) -> str:
 
 
 def promotion_facts(section: EnvironmentReport) -> dict[str, str]:
-    """Return a promotion's origin, evidence level and audit fields."""
+    """Return the labelled fields that head a promotion's report, such as `from`, `to` and `by`, without empty ones."""
     record = section.details["record"]
     evidence = record["evidence"]
     requested = record["requested"]
@@ -91,6 +100,7 @@ def promotion_diff(section: EnvironmentReport) -> Iterator[str]:
 
 
 def _diff_entries(section: EnvironmentReport) -> Iterator[tuple[str, str, str]]:
+    """Yield the sign, name and value of each diff line, such as `("+", "values.replicas", "3")`."""
     old = _contents(section.details.get("previous"))
     new = _contents(section.details["record"])
     for name in new | old:
@@ -172,7 +182,7 @@ def _people(identities: Iterable[str]) -> str:
 
 
 def promotion_lines(status: PromotionStatus, facts: Facts | None) -> Iterator[str]:
-    """Yield a path's record, newer commits and next step for a terminal."""
+    """Yield a promotion path's last promotion, newer commits and next step for a terminal."""
     yield colored(clipped(f"Promotion path {status.path}"), None, bold=True)
     if record := status.record:
         yield clipped(f"  Promoted:   {commit_text(record.source_commit, facts)}")
@@ -191,7 +201,7 @@ def promotion_lines(status: PromotionStatus, facts: Facts | None) -> Iterator[st
 
 
 def status_table(sections: Iterable[EnvironmentReport]) -> Table:
-    """List the paths to these environments, with their records and next steps."""
+    """List the promotion paths that lead to these environments, each with its last promotion and next steps."""
     rows = [
         (status.path, _promoted(status), "; ".join(_next_steps(status)))
         for section in sections

@@ -1,4 +1,12 @@
-"""Remove the warnings that only repeat a unit's row, and merge those about one commit's removals.
+"""Remove the warnings that only repeat a unit's row, and merge the warnings about removed units.
+
+Suppose that a commit removes three units. The engine warns about each, and suggests a reconcile that allows its
+teardown. `quieted` leaves one warning, with one command for all three:
+
+    3 units of dev are no longer declared; their teardowns wait for --allow-teardown
+
+Messages and fixes are strings that remember their parts, which `parts_of` yields and `map_parts` replaces. A part is a
+plain string, a suggested `CommandLine`, or a `Phrase`, which has different wordings for JSON, people and workflows.
 
 This applies to terminals, comments and the status page. JSON and piped output keep every warning and its wording,
 because scripts depend on them.
@@ -54,6 +62,7 @@ def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
         if unit is None:
             return False
         if diagnostic.code is Code.TEARDOWN_PENDING:
+            # The unit only waits for a removed consumer's teardown, and that teardown is the one to decide about.
             return unit.cause is Cause.LEAVING_CONSUMER
         return diagnostic.code is Code.UNIT_RELEASED and unit.verdict is Result.RELEASED
 
@@ -64,7 +73,7 @@ def _quieted_section(section: EnvironmentReport) -> EnvironmentReport:
 
 def _with_fix_for_people(diagnostic: Diagnostic) -> Diagnostic:
     def for_people(part: object) -> object:
-        # It remains a phrase, because a workflow may have its own wording.
+        # Return a `Phrase` instead of a string, so that a GitHub report can still choose its wording for workflows.
         return replace(part, text=reworded(part)) if isinstance(part, Phrase) else part
 
     return replace(diagnostic, fix=map_parts(diagnostic.fix, for_people))
@@ -73,7 +82,10 @@ def _with_fix_for_people(diagnostic: Diagnostic) -> Diagnostic:
 def _with_merged_removals(
     diagnostics: Iterable[Diagnostic], why_left: Mapping[str, str], units: Mapping[str, UnitReport]
 ) -> Iterator[Diagnostic]:
-    """Put one warning in place of those about the teardowns that one reconcile would allow."""
+    """Merge the warnings about removed units whose fix is a reconcile, at the position of the first one.
+
+    Each other diagnostic is yielded once.
+    """
     groups: dict[Diagnostic | str, list[Diagnostic]] = {}
     for diagnostic in diagnostics:
         is_removal = LEFT_OWNERSHIP_SET in parts_of(diagnostic.message) and any(_reconciles(diagnostic))
@@ -89,7 +101,7 @@ def _with_merged_removals(
 
 
 def _with_reason(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
-    """Say why a unit left, and avoid the term "ownership set"."""
+    """Replace "left the ownership set" in a message with the reason, such as "is disabled"."""
     if diagnostic.code is Code.PLAN_UNITS_LEAVING:
         fix = map_parts(diagnostic.fix, lambda part: reworded(part) if isinstance(part, Phrase) else part)
         return replace(diagnostic, message=reworded(diagnostic.message), fix=fix)
@@ -116,7 +128,7 @@ def _merged(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnos
 
 
 def _combined(lines: Sequence[CommandLine]) -> CommandLine:
-    """Return the reconcile that has the permissions of all these."""
+    """Return one reconcile with the options of all `lines`. --allow-teardown replaces each --allow-teardown-of."""
     options = dict.fromkeys(option for line in lines for option in line.options)
     allows_all = any(line.has("allow-teardown") for line in lines)
     kept = tuple(option for option in options if not (allows_all and option[0] == "allow-teardown-of"))
@@ -136,6 +148,6 @@ def _is_reconcile(part: object) -> bool:
 
 
 def _review_needed(diagnostic: Diagnostic) -> tuple[bool, bool]:
-    """Order fixes by what the reader must review before the command: a plan, or at least a unit to approve."""
+    """Rank a fix highest if it asks the user to read a plan first, and next if its command has --approve."""
     lines = list(_commands(diagnostic))
     return any(line.is_for_review for line in lines), any(line.has("approve") for line in lines)
