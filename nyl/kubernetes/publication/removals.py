@@ -22,9 +22,9 @@ from nyl.kubernetes.publication.applications import (
     orphaning_command,
 )
 
-_NAMESPACES = "/namespace/"
+_NAMESPACE_DIRECTORY = "/namespace/"
 """The directory of the Namespace objects in an Application."""
-_MOVE_IN_PREVIEW = (
+_PREVIEW_MOVE_FIX = (
     "if the rollout fails, remove the preview and deploy it again; a preview ignores deletion policies, so check the "
     "other environments' plans for the steps that keep their data"
 )
@@ -54,10 +54,14 @@ def namespace_errors(
 
     `is_confirmed` includes those that Argo CD deletes only after a confirmation.
     """
-    loses_application = not old.application_files <= new.application_files
-    if loses_application or any(_NAMESPACES in path and path not in new.paths for path in old.paths):
-        used = (each for application in old.children for each in _used_namespaces(old, new, application, others))
-        yield from (each.error for each in used if (each.is_automatic or is_confirmed) and not each.is_moved)
+    removes_application = not old.application_files <= new.application_files
+    if not removes_application and not _removes_namespace_file(old, new):
+        return
+    for application in old.children:
+        for namespace in _used_namespaces(old, new, application, others):
+            is_deleted = namespace.is_automatic or is_confirmed
+            if is_deleted and not namespace.is_moved:
+                yield namespace.error
 
 
 def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
@@ -67,38 +71,59 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
     """
     if old.application_files <= new.application_files:
         return set()
-    removed = (application for application in old.applications.values() if application.file not in new.paths)
-    hooked = (application for application in removed if application.cascades and old.delete_hooks(application))
-    return {path for application in hooked for path in old.contents[application].values() if not new.owner(path)}
+    outliving: set[str] = set()
+    for application in old.applications.values():
+        is_removed = application.file not in new.paths
+        if is_removed and application.cascades and old.delete_hooks(application):
+            outliving.update(path for path in old.contents[application].values() if not new.owner(path))
+    return outliving
 
 
 def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users) -> Iterator[Diagnostic]:
     """Yield the warnings about replacing one tree with another."""
-    before = {(application.file, name) for application, files in old.contents.items() for name in files}
-    joining = {name: each for each, files in new.contents.items() for name in files if (each.file, name) not in before}
-    for application, files in old.contents.items():
+    new_owners = _new_owners(old, new)
+    for application, old_objects in old.contents.items():
         successor = new.applications.get(application.file)
         if application.is_catalog and successor is None:
-            yield _replaced_catalog(application, new)
+            yield _removed_catalog_warning(application, new)
             continue
-        staying = new.contents[successor] if successor else {}
-        leaving = {name: path for name, path in files.items() if name not in staying}
-        moved = {path: str(joining[name]) for name, path in leaving.items() if name in joining}
+        new_objects = new.contents[successor] if successor else {}
+        leaving = {name: path for name, path in old_objects.items() if name not in new_objects}
+
+        moved = {path: str(new_owners[name]) for name, path in leaving.items() if name in new_owners}
         for warning in move_warnings(old, application, successor, moved):
-            yield replace(warning, fix=_MOVE_IN_PREVIEW) if new.has_application_set else warning
-        # Confirming would delete the Namespace with the other Applications' objects, so that must not be advised.
-        if used := list(_used_namespaces(old, new, application, others)):
-            unreported = (each for each in used if not (each.is_moved or each.is_automatic))
-            yield from (replace(each.error.diagnostic, severity=Severity.WARNING) for each in unreported)
+            is_preview = new.has_application_set
+            yield replace(warning, fix=_PREVIEW_MOVE_FIX) if is_preview else warning
+
+        used_namespaces = list(_used_namespaces(old, new, application, others))
+        if used_namespaces:
+            for namespace in used_namespaces:
+                is_reported_elsewhere = namespace.is_moved or namespace.is_automatic
+                if not is_reported_elsewhere:
+                    yield replace(namespace.error.diagnostic, severity=Severity.WARNING)
         elif successor is None:
             yield from deletion_warnings(old, application)
         else:
             removed = old.manifests(path for path in leaving.values() if path not in moved)
-            yield from _prunings(successor, list(removed.values()), is_emptied=PLACEHOLDER in staying.keys() - files)
+            is_emptied = PLACEHOLDER in new_objects and PLACEHOLDER not in old_objects
+            yield from _pruning_warnings(successor, list(removed.values()), is_emptied=is_emptied)
+
         if successor is None:
-            yield from _unmanaged(new, application)
-            yield from _hooks(old, new, application)
-            yield from _forbidden(old, new, application)
+            yield from _missing_catalog_warnings(new, application)
+            yield from _delete_hook_warnings(old, new, application)
+            yield from _permission_warnings(old, new, application)
+
+
+def move_warnings(
+    old: TreeFiles, application: TreeApplication, successor: TreeApplication | None, moved: Mapping[str, str]
+) -> Iterator[Diagnostic]:
+    """Warn about unprotected objects that leave an Application. `moved` describes each file's new Application."""
+    at_risk_by_new_owner: dict[str, list[ObjectIdentity]] = {}
+    for path, manifest in old.manifests(moved).items():
+        if is_lost(manifest, application, successor) and not manifest.identity.is_generated:
+            at_risk_by_new_owner.setdefault(moved[path], []).append(manifest.identity)
+    for new_owner, objects in at_risk_by_new_owner.items():
+        yield _move_warning(application, new_owner, objects, remains=successor is not None)
 
 
 def deletion_warnings(tree: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
@@ -108,8 +133,8 @@ def deletion_warnings(tree: TreeFiles, application: TreeApplication) -> Iterator
             Code.REMOVAL_BLOCKED,
             f"The workloads of Application {application} keep running until you confirm the deletion of "
             f"{_listed(waiting)}.",
-            f"when Argo CD has begun to delete the Application, run `{_confirm(application)}`; to keep the objects "
-            f"or restore the Release, run `{_orphan(application)}` instead",
+            f"when Argo CD has begun to delete the Application, run `{_confirm_command(application)}`; to keep the "
+            f"objects or restore the Release, run `{_orphan_command(application)}` instead",
         )
 
 
@@ -120,24 +145,25 @@ def restoration_warnings(new: TreeFiles, restored: Collection[str]) -> Iterator[
             Code.REMOVAL_BLOCKED,
             f"Application {application} is restored. If Argo CD still waits for you to confirm its deletion, it does "
             "not sync, and confirming deletes its objects and volumes.",
-            f"if it is still being deleted, run `{_orphan(application)}`",
+            f"if it is still being deleted, run `{_orphan_command(application)}`",
         )
 
 
 def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Diagnostic | None:
     """Warn if an abandoned tree has the same Applications. A central Argo CD manages all destination clusters."""
-    shared = [
-        application
-        for file, application in other.applications.items()
-        if file in new.applications and (is_central or application.cluster == new.applications[file].cluster)
-    ]
+    shared = []
+    for file, application in other.applications.items():
+        if file not in new.applications:
+            continue
+        if is_central or application.cluster == new.applications[file].cluster:
+            shared.append(application)
     if not shared:
         return None
-    rivals = (each for each in other.applications.values() if each.is_catalog and each.file not in new.paths)
-    steps = [
-        *(f"delete the old catalog with `{catalog_deletion_command(rival)}`" for rival in rivals),
-        *_bootstrap(new),
-    ]
+    steps = []
+    for application in other.applications.values():
+        if application.is_catalog and application.file not in new.paths:
+            steps.append(f"delete the old catalog with `{catalog_deletion_command(application)}`")
+    steps.extend(_bootstrap_steps(new))
     return _warning(
         Code.APPLICATION_SHARED,
         f"The tree in {other.prefix or 'the root'} on the same branch also defines "
@@ -147,18 +173,42 @@ def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Di
     )
 
 
+def is_lost(manifest: Manifest, application: TreeApplication, successor: TreeApplication | None) -> bool:
+    """Check whether Argo CD may delete an object that leaves an Application. Without a successor, that is deleted."""
+    if successor is None:
+        return is_deleted_with(application, manifest)
+    return successor.option(manifest, "Prune") != "false"
+
+
+def _removes_namespace_file(old: TreeFiles, new: TreeFiles) -> bool:
+    return any(_NAMESPACE_DIRECTORY in path and path not in new.paths for path in old.paths)
+
+
+def _new_owners(old: TreeFiles, new: TreeFiles) -> dict[str, TreeApplication]:
+    """Map the name of each object that an Application gains to that Application."""
+    old_owners = {(application.file, name) for application, names in old.contents.items() for name in names}
+    new_owners = {}
+    for application, names in new.contents.items():
+        for name in names:
+            if (application.file, name) not in old_owners:
+                new_owners[name] = application
+    return new_owners
+
+
 def _used_namespaces(
     old: TreeFiles, new: TreeFiles, application: TreeApplication, others: OtherUsers
 ) -> Iterator[_UsedNamespace]:
     successor = new.applications.get(application.file)
-    staying = new.contents[successor] if successor else {}
-    files = old.contents[application]
-    leaving = {path: name for name, path in files.items() if f"/{name}".startswith(_NAMESPACES) and name not in staying}
-    for path, namespace in old.manifests(leaving).items():
+    new_objects = new.contents[successor] if successor else {}
+    names_by_path = {}
+    for name, path in old.contents[application].items():
+        if f"/{name}".startswith(_NAMESPACE_DIRECTORY) and name not in new_objects:
+            names_by_path[path] = name
+    for path, namespace in old.manifests(names_by_path).items():
         if not is_lost(namespace, application, successor):
             continue
-        outside = others(namespace.identity.name)
-        users = [*map(str, new.users(namespace.identity.name)), *outside]
+        users_in_other_targets = others(namespace.identity.name)
+        users = [*map(str, new.users(namespace.identity.name)), *users_in_other_targets]
         if not users:
             continue
         error = NylError(
@@ -169,21 +219,18 @@ def _used_namespaces(
             f"`{ANNOTATION}: Prune=false,Delete=false` if a Release defines it; remove it after the next sync",
         )
         if successor:
-            is_automatic = "prune" in (successor.automated or ()) and successor.option(namespace, "Prune") != "confirm"
+            prunes_automatically = "prune" in (successor.automated or ())
+            is_automatic = prunes_automatically and successor.option(namespace, "Prune") != "confirm"
         else:
             is_automatic = not old.needing_confirmation(application)
-        # The warning about a move covers only this tree's objects.
-        is_moved = not outside and any(leaving[path] in names for names in new.contents.values())
+        name = names_by_path[path]
+        is_moved = not users_in_other_targets and any(name in names for names in new.contents.values())
         yield _UsedNamespace(error, is_moved, is_automatic)
 
 
-def is_lost(manifest: Manifest, application: TreeApplication, successor: TreeApplication | None) -> bool:
-    """Check whether Argo CD may delete an object that leaves an Application. Without a successor, that is deleted."""
-    return successor.option(manifest, "Prune") != "false" if successor else is_deleted_with(application, manifest)
-
-
-def _unmanaged(new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
-    if not new.has_application_set and not any(each.is_catalog for each in new.applications.values()):
+def _missing_catalog_warnings(new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    has_parent = new.has_application_set or any(candidate.is_catalog for candidate in new.applications.values())
+    if not has_parent:
         yield _warning(
             Code.REMOVAL_BLOCKED,
             f"The tree has no catalog Application that would delete Application {application}.",
@@ -192,8 +239,8 @@ def _unmanaged(new: TreeFiles, application: TreeApplication) -> Iterator[Diagnos
         )
 
 
-def _replaced_catalog(catalog: TreeApplication, new: TreeFiles) -> Diagnostic:
-    steps = [f"before publishing, run `{catalog_deletion_command(catalog)}`", *_bootstrap(new)]
+def _removed_catalog_warning(catalog: TreeApplication, new: TreeFiles) -> Diagnostic:
+    steps = [f"before publishing, run `{catalog_deletion_command(catalog)}`", *_bootstrap_steps(new)]
     risk = "deletes every workload with it" if catalog.cascades else "stops syncing it"
     return _warning(
         Code.REMOVAL_BLOCKED,
@@ -202,17 +249,19 @@ def _replaced_catalog(catalog: TreeApplication, new: TreeFiles) -> Diagnostic:
     )
 
 
-def _bootstrap(tree: TreeFiles) -> Iterator[str]:
+def _bootstrap_steps(tree: TreeFiles) -> Iterator[str]:
     for application in tree.applications.values():
         if application.is_catalog:
             path = f"{tree.prefix}/{application.file}".lstrip("/")
             yield f"apply the new catalog from the deploy branch with `{BOOTSTRAP_COMMAND} {path}`"
 
 
-def _hooks(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+def _delete_hook_warnings(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
     hooks = old.delete_hooks(application)
-    if not hooks or new.owner(f"{application.directory}/{PLACEHOLDER}"):
+    if not hooks:
         return
+    if new.owner(f"{application.directory}/{PLACEHOLDER}"):
+        return  # Another Application now syncs the directory.
     if application.cascades:
         yield _warning(
             Code.DIRECTORY_KEPT,
@@ -225,20 +274,20 @@ def _hooks(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iter
             Code.REMOVAL_BLOCKED,
             f"Application {application} keeps its objects, so its delete hooks are removed with it: {_listed(hooks)}. "
             "Argo CD may wait for them forever.",
-            f"if its deletion does not finish, run `{_orphan(application)}`",
+            f"if its deletion does not finish, run `{_orphan_command(application)}`",
         )
 
 
-def _forbidden(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
-    """Warn if the project loses a permission that the deletion needs. Argo CD then skips the objects silently."""
+def _permission_warnings(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    """Warn if the new AppProject forbids a removed Application's objects. Argo CD would silently skip deleting them."""
     project = new.projects.get(application.project)
     if project is None:
         return
-    manifest = old.manifests([application.file])[application.file]
+    definition = old.manifests([application.file])[application.file]
     objects = old.manifests(old.contents[application].values()).values()
-    identities = [found.identity for found in objects if is_deleted_with(application, found)]
-    denied = dict(violations(project.value["spec"], manifest, project.identity.namespace, identities))
-    if identities and denied:
+    to_delete = [manifest.identity for manifest in objects if is_deleted_with(application, manifest)]
+    denied = dict(violations(project.value["spec"], definition, project.identity.namespace, to_delete))
+    if to_delete and denied:
         yield _warning(
             Code.REMOVAL_BLOCKED,
             f"Argo CD cannot delete the objects of Application {application}, because AppProject "
@@ -247,12 +296,14 @@ def _forbidden(old: TreeFiles, new: TreeFiles, application: TreeApplication) -> 
         )
 
 
-def _prunings(application: TreeApplication, leaving: list[Manifest], *, is_emptied: bool) -> Iterator[Diagnostic]:
-    """Warn if an Application that remains will not prune objects automatically."""
-    pruned = [found for found in leaving if application.option(found, "Prune") != "false" and not found.is_hook]
-    waiting = [found for found in pruned if application.option(found, "Prune") == "confirm"]
-    automated = application.automated
-    if automated is not None and is_emptied and not automated >= {"prune", "allowEmpty"}:
+def _pruning_warnings(
+    application: TreeApplication, leaving: list[Manifest], *, is_emptied: bool
+) -> Iterator[Diagnostic]:
+    """Warn if an Application stays in the tree, but will not automatically prune the objects that leave it."""
+    pruned = [each for each in leaving if application.option(each, "Prune") != "false" and not each.is_hook]
+    waiting = [each for each in pruned if application.option(each, "Prune") == "confirm"]
+    automated = application.automated  # the settings enabled in `syncPolicy.automated`, or None for manual sync
+    if automated is not None and is_emptied and not automated.issuperset({"prune", "allowEmpty"}):
         yield _warning(
             Code.REMOVAL_BLOCKED,
             f"The Release of Application {application} renders no objects. Argo CD does not empty an Application "
@@ -270,20 +321,8 @@ def _prunings(application: TreeApplication, leaving: list[Manifest], *, is_empti
             Code.REMOVAL_BLOCKED,
             f"Argo CD deploys no change to Application {application} until you confirm the deletion of "
             f"{_listed(waiting)}.",
-            f"when Argo CD has begun to sync, run `{_confirm(application)}`",
+            f"when Argo CD has begun to sync, run `{_confirm_command(application)}`",
         )
-
-
-def move_warnings(
-    old: TreeFiles, application: TreeApplication, successor: TreeApplication | None, moved: Mapping[str, str]
-) -> Iterator[Diagnostic]:
-    """Warn about unprotected objects that leave an Application. `moved` describes each file's new Application."""
-    at_risk: dict[str, list[ObjectIdentity]] = {}
-    for path, manifest in old.manifests(moved).items():
-        if is_lost(manifest, application, successor) and not manifest.identity.is_generated:
-            at_risk.setdefault(moved[path], []).append(manifest.identity)
-    for new, objects in at_risk.items():
-        yield _move_warning(application, new, objects, remains=successor is not None)
 
 
 def _move_warning(old: TreeApplication, new: str, objects: list[ObjectIdentity], *, remains: bool) -> Diagnostic:
@@ -306,11 +345,11 @@ def _move_warning(old: TreeApplication, new: str, objects: list[ObjectIdentity],
     )
 
 
-def _confirm(application: TreeApplication) -> str:
+def _confirm_command(application: TreeApplication) -> str:
     return confirming_command(application.namespace, application.name)
 
 
-def _orphan(application: TreeApplication) -> str:
+def _orphan_command(application: TreeApplication) -> str:
     return orphaning_command(application.namespace, application.name)
 
 

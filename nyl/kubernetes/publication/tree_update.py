@@ -22,8 +22,10 @@ from nyl.kubernetes.publication.applications import ReadFiles, TreeFiles
 from nyl.kubernetes.publication.removals import namespace_errors, outliving_files
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
-_LOCKED = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")
-_KINDS = frozenset({"Release", "ApplicationGroup"})
+_REMOTE_PREFIX = re.compile(r"^@git/.*?@[0-9a-f]{40,64}/")
+"""Matches `@git/<url>@<commit>/`, which precedes the path of another repository's file in an index's inputs."""
+_DECLARING_KINDS = frozenset({"Release", "ApplicationGroup"})
+"""The kinds that declare manifests."""
 
 
 class TreeUpdate(Struct, frozen=True):
@@ -77,23 +79,31 @@ def tree_update(
     owned = found.files if found else {}
     new = TreeFiles.rendered(tree)
     old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
-    outliving = outliving_files(old, new)
-    kept = {path: digest for path, digest in (found.kept if found else {}).items() if path in present.digests}
-    # An Application that syncs a kept directory again must find only its own files there.
-    reclaimed = {path: present.digests[path] for path in kept if new.owner(path)}
-    changes = tree_changes(_desired_files(tree, outliving), {**owned, **reclaimed}, present)
-    kept = {path: kept[path] for path in kept.keys() - reclaimed} | {path: owned[path] for path in outliving}
-    index = replace(_index(tree, changes, owner), kept=kept)
+
+    newly_kept = outliving_files(old, new)
+    already_kept = _remaining_kept_files(found, present)
+    owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
+    changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
+    kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
+    kept |= {path: owned[path] for path in newly_kept}
+
+    index = replace(_new_index(tree, changes, owner), kept=kept)
+    writes_index = True
     if found is not None:
         index = replace(
-            index, last_applications=_last_applications(found, old, new), unconfirmed=_unconfirmed(found, old, new)
+            index,
+            last_applications=_last_applications(found, old, new),
+            unconfirmed=_unconfirmed_deletions(found, old, new),
         )
-    is_same = found is not None and same_tree(found, index)
-    leaving = (*changes.removed, *outliving)
-    unreadable = tree.missing_sources or tuple(_unreadable_removals(tree, found, leaving) if found else ())
-    result = found if found and is_same else index
+        if same_tree(found, index):
+            index = found
+            writes_index = False
+
+    unreadable = tree.missing_sources
+    if found is not None and not unreadable:
+        unreadable = tuple(_unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
     losses = tuple(namespace_errors(old, new))
-    return TreeUpdate(place, target.name, changes, result, not is_same, unreadable, tuple(sorted(outliving)), losses)
+    return TreeUpdate(place, target.name, changes, index, writes_index, unreadable, tuple(sorted(newly_kept)), losses)
 
 
 def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
@@ -108,28 +118,44 @@ def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
     )
 
 
-def _last_applications(found: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
-    # A tree has at most one catalog, so most need not be parsed.
-    if len(new.application_files) > 1 or new.children:
+def _remaining_kept_files(index: Index | None, present: ExistingFiles) -> dict[str, str]:
+    """Return the digests of the files that earlier updates kept, except those that a user has since deleted."""
+    if index is None:
+        return {}
+    return {path: digest for path, digest in index.kept.items() if path in present.digests}
+
+
+def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    has_children = len(new.application_files) > 1 or bool(new.children)
+    if has_children:
         return ()
-    return tuple(map(str, old.children)) or found.last_applications
+    return tuple(map(str, old.children)) or old_index.last_applications
 
 
-def _unconfirmed(found: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    """Return the Applications, removed now or earlier, that Argo CD deletes only after a person confirms."""
     if old.application_files == new.application_files:
-        return found.unconfirmed
-    removed = (child for child in old.children if child.file not in new.paths)
-    names = {*found.unconfirmed, *(str(child) for child in removed if old.needing_confirmation(child))}
-    return tuple(sorted(names - set(map(str, new.children))))
+        return old_index.unconfirmed
+    names = set(old_index.unconfirmed)
+    for child in old.children:
+        if child.file not in new.paths and old.needing_confirmation(child):
+            names.add(str(child))
+    deployed_names = set(map(str, new.children))
+    return tuple(sorted(names - deployed_names))
 
 
-def _desired_files(tree: RenderedTree, outliving: set[str]) -> DesiredFiles:
+def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
-    carried = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
-    return DesiredFiles(digests, carried, tree.read_state | outliving, tree.suspended_state)
+    non_manifests = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
+    return DesiredFiles(
+        digests,
+        adopted=non_manifests,  # may overwrite files that nyl does not own
+        read_state=tree.read_state | newly_kept,  # stay, but are no longer owned
+        suspended=tree.suspended_state,  # stay, and remain owned
+    )
 
 
-def _index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | None) -> Index:
+def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | None) -> Index:
     publication = tree.target.publication
     repository = publication.repository.url if publication.repository else None
     return Index(
@@ -150,24 +176,27 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
     """Yield an error for each unreadable declaration that may be the source of manifests about to be removed."""
     if not removed:
         return
-    before = _source_files(index.inputs)
-    after = _source_files(tree.inputs)
-    lost = before.keys() - after.keys()
-    changed = {path for path, digest in before.items() if after.get(path) != digest}
-    # Names are compared too, because the same commit may have moved the file.
-    lost_names = set(map(posixpath.basename, lost))
-    directories = {part for path in removed for part in path.split("/")[:-1]}
+    old_sources = _source_files(index.inputs)
+    new_sources = _source_files(tree.inputs)
+    no_longer_read = old_sources.keys() - new_sources.keys()
+    changed_or_unread = {path for path, digest in old_sources.items() if new_sources.get(path) != digest}
+    unread_names = set(map(posixpath.basename, no_longer_read))
+    removed_directories = {part for path in removed for part in path.split("/")[:-1]}
 
     def may_be_source(item: Unreadable) -> bool:
         file = item.location.file
-        has_kind = not _KINDS.isdisjoint(item.kinds)
+        has_declaring_kind = not _DECLARING_KINDS.isdisjoint(item.kinds)
         if item.is_opaque:
-            return any(map(item.covers, lost)) or (
-                item.cause is UnreadableCause.LFS and posixpath.basename(file) in lost_names
-            )
+            if any(map(item.covers, no_longer_read)):
+                return True  # A former source file is at or under that path.
+            return item.cause is UnreadableCause.LFS and posixpath.basename(file) in unread_names
         if item.cause is UnreadableCause.ENVELOPE:
-            return file in changed or (has_kind and not directories.isdisjoint(item.names))
-        return has_kind and (file in lost or (file in changed and "ApplicationGroup" in item.kinds))
+            if file in changed_or_unread:
+                return True
+            return has_declaring_kind and not removed_directories.isdisjoint(item.names)
+        if not has_declaring_kind:
+            return False
+        return file in no_longer_read or (file in changed_or_unread and "ApplicationGroup" in item.kinds)
 
     for item in filter(may_be_source, tree.unreadable()):
         yield NylError(
@@ -181,7 +210,7 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
 
 def _source_files(inputs: Mapping[str, str]) -> dict[str, str]:
     """Return the file entries of an index's inputs, keyed by repository path."""
-    files = {_LOCKED.sub("", key): digest for key, digest in inputs.items()}
+    files = {_REMOTE_PREFIX.sub("", key): digest for key, digest in inputs.items()}
     return {path: digest for path, digest in files.items() if not path.startswith(RESERVED)}
 
 

@@ -47,7 +47,7 @@ from nyl.kubernetes.model.layout import (
     file_facts,
     manifest_path,
 )
-from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, Manifest, ObjectIdentity, digest_of
+from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, KindName, Manifest, ObjectIdentity, digest_of
 from nyl.kubernetes.model.resources import ReleaseAddress, SyncDefaults
 from nyl.kubernetes.model.tree import FileFacts, RenderedTree, path_collisions
 from nyl.kubernetes.rendering.plan import TargetPlan, excluded_source_directories
@@ -82,25 +82,25 @@ class TreeAssembly(Struct, frozen=True):
         """Build the tree. Raises namespace, catalog, object, include and path conflicts together."""
         problems = Problems()
         generated = dict(self._generate_objects(problems))
-        others = _serialize_objects(self.plan.session.known, generated)
+        extra_files = _serialize_objects(self.plan.session.known, generated)  # the files that no Release renders
         for state_file in self.inputs.state_files:
-            others[state_file.path] = content_facts(state_file.content), state_file.content
+            extra_files[state_file.path] = content_facts(state_file.content), state_file.content
         for folder in self._empty_folders(generated):
-            others[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
+            extra_files[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
         check_folders(self.plan, problems)
         check_includes(self.plan, self.releases, problems)
-        files = [*self._release_files(), *((path, facts) for path, (facts, _) in others.items())]
-        check_objects(files, problems, dict(self._default_namespaces()))
+        files = [*self._release_files(), *((path, facts) for path, (facts, _) in extra_files.items())]
+        check_objects(files, problems, dict(self._implied_namespaces()))
         for problem in path_collisions(files):
             problems.add(problem)
-        sources = self._sources(problems)
+        sources = self._source_digests(problems)
         problems.raise_any()
         target = self.plan.target
         return RenderedTree(
             target=target.target,
             cluster=target.cluster,
             files=dict(sorted(files)),
-            contents=CompiledContents({path: content for path, (_, content) in others.items()}, contents),
+            contents=CompiledContents({path: content for path, (_, content) in extra_files.items()}, contents),
             inputs=dict(sorted({**sources, **self.inputs.provenance}.items())),
             commit=self.plan.session.commit,
             releases=len(self.releases),
@@ -129,20 +129,22 @@ class TreeAssembly(Struct, frozen=True):
             if not release.files and not any(path.startswith(f"{folder}/") for path in generated):
                 yield folder
 
-    def _default_namespaces(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object of unknown scope, and the namespace that Argo CD gives it if it has none."""
+    def _implied_namespaces(self) -> Iterator[tuple[str, str]]:
+        """Yield the path of each object of an unknown kind, and the namespace that Argo CD would default it to."""
         for address, release in self.releases.items():
-            unknown = {kind for kind, scope in release.open_kinds.items() if scope is None}
-            for path, facts in release.files.items() if unknown else ():
+            unknown = _kinds_of_unknown_scope([release])
+            if not unknown:
+                continue
+            for path, facts in release.files.items():
                 if facts.identity and (facts.identity.group, facts.identity.kind) in unknown:
                     yield f"{self.plan.folders[address]}/{path}", self.plan.releases[address].destination or ""
 
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        suffix = self.plan.target.name if has_previews else None
+        name_for_fixes = self.plan.target.name if has_previews else None
         try:
-            managed = managed_namespaces(self.users(), self.plan.groups, suffix)
+            managed = managed_namespaces(self.users(), self.plan.groups, name_for_fixes)
         except NylError as error:
             problems.add(error)
             managed = ()
@@ -164,7 +166,7 @@ class TreeAssembly(Struct, frozen=True):
     def _folder_of(self, namespace: ManagedNamespace) -> str:
         return self.plan.folders[namespace.owner] if namespace.owner else dedicated_folder(namespace.name)
 
-    def _sources(self, problems: Problems) -> dict[str, str]:
+    def _source_digests(self, problems: Problems) -> dict[str, str]:
         """Return the digests of the source files. Other repositories have `@git/` keys, and symlinks `@link/`."""
         local_files = self.plan.sources()
         other_files: dict[str, str] = {}
@@ -292,15 +294,17 @@ def check_sources(sources: Iterable[str], problems: Problems) -> None:
 
 def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]:
     """Yield one NYL-KIND-SCOPE-UNKNOWN warning per unknown kind that lacks a namespace or may be a typo."""
-    unknown = {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
-    for release in releases if unknown else ():
+    unknown = _kinds_of_unknown_scope(releases)
+    if not unknown:
+        return
+    for release in releases:
         for facts in release.files.values():
             identity = facts.identity
             if identity is None or (identity.group, identity.kind) not in unknown:
                 continue
             if identity.namespace and not _similar_kind(identity.group, identity.kind):
                 continue
-            unknown.discard((identity.group, identity.kind))
+            unknown.discard((identity.group, identity.kind))  # Warn only once per kind.
             yield Diagnostic(
                 Code.KIND_SCOPE_UNKNOWN,
                 f"{facts.origin}: cannot determine whether kind {identity.kind} ({identity.group or 'v1'}) is "
@@ -309,6 +313,11 @@ def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]
                 Severity.WARNING,
                 location=Location.parse(facts.origin),
             )
+
+
+def _kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
+    """Return the kinds that are neither built in nor defined by a CRD, so that they may or may not be namespaced."""
+    return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
 
 
 def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[str, tuple[FileFacts, bytes]]:
@@ -334,14 +343,17 @@ def _argocd_warnings(
 ) -> Iterator[Diagnostic]:
     """Warn about Applications that their projects forbid or that are too large."""
     paths = sorted(files)
-    unknown = {kind for release in releases.values() for kind, scope in release.open_kinds.items() if scope is None}
+    unknown = _kinds_of_unknown_scope(releases.values())
 
     def objects_in(source_path: str) -> Iterator[ObjectIdentity]:
         directory = source_path.removeprefix(f"{plan.target.target.publication.prefix}/")
         # "0" is the character after "/".
         for path in paths[bisect_left(paths, f"{directory}/") : bisect_left(paths, f"{directory}0")]:
             identity = files[path].identity
-            if identity and (identity.namespace or (identity.group, identity.kind) not in unknown):
+            if identity is None:
+                continue
+            has_known_scope = bool(identity.namespace) or (identity.group, identity.kind) not in unknown
+            if has_known_scope:
                 yield identity
 
     catalog = [manifest for manifest in generated if manifest.value["kind"] != "Namespace"]
@@ -358,7 +370,7 @@ def _unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagn
     """Warn about manifests in local groups that are not `used`, except in chart and Kustomize directories."""
     tree = plan.session.tree
     if isinstance(tree, RecordingTree):
-        return  # Such a rendering only computes a fingerprint, whose cache must not depend on unused files.
+        return
     for group in plan.groups.values():
         if group.source.is_remote:
             continue
@@ -389,14 +401,15 @@ def _catalog_objects(
         problems.add(error)
         return []
     manifests = []
-    for build in _builders(plan, context, overrides, managed):
+    for build in _catalog_builders(plan, context, overrides, managed):
         try:
             manifest = build()
         except NylError as error:
             problems.add(error)
             continue
         if manifest is not None:
-            manifests.append(without_protection(manifest) if context.target.copy_of else manifest)
+            is_preview = bool(context.target.copy_of)
+            manifests.append(without_protection(manifest) if is_preview else manifest)
     objects, conflicts = unique_objects(manifests)
     for conflict in conflicts:
         problems.add(conflict)
@@ -436,9 +449,10 @@ def _repository_url(plan: TargetPlan) -> str:
     )
 
 
-def _builders(
+def _catalog_builders(
     plan: TargetPlan, context: CatalogContext, overrides: _Overrides, managed: Collection[ManagedNamespace]
 ) -> Iterator[Callable[[], Manifest | None]]:
+    """Yield a function that builds each catalog object, so that the caller can continue after one of them raises."""
     names = ApplicationNames(plan.target.context)
     for group in plan.groups.values():
         yield partial(app_project, context, group)

@@ -87,7 +87,7 @@ class CompiledReleases:
     def contents(self, folders: Mapping[ReleaseAddress, str]) -> list[ReleaseBytes]:
         """Return a content reader for each Release. `folders` are relative to the prefix."""
         return [
-            ReleaseBytes(folders[address], release, partial(self._bytes, address))
+            ReleaseBytes(folders[address], release, partial(self._read_bodies, address))
             for address, release in self._releases.items()
         ]
 
@@ -100,17 +100,23 @@ class CompiledReleases:
         }
 
     def _compile(self) -> None:
-        for address, record in self._cache.load(self._jobs).items():
-            if record.is_reused and self._published is None:
-                continue  # A forced run must not receive published files through the cache either.
-            self._releases[address] = record.release
-            self._scopes.update(record.release.scopes)
-        self._render([job for address, job in self._jobs.items() if address not in self._releases], self._published)
-        self._render([self._jobs[address] for address, release in self._releases.items() if self._is_outdated(release)])
+        self._load_cached()
+        uncached = [job for address, job in self._jobs.items() if address not in self._releases]
+        self._render(uncached, self._published)
+        outdated = [self._jobs[address] for address, release in self._releases.items() if self._has_old_scope(release)]
+        self._render(outdated)
         self._cache.flush()
 
-    def _is_outdated(self, release: RenderedRelease) -> bool:
-        return any(self._scopes.get(kind) != scope for kind, scope in release.open_kinds.items())
+    def _load_cached(self) -> None:
+        for address, record in self._cache.load(self._jobs).items():
+            if record.is_reused and self._published is None:
+                continue
+            self._releases[address] = record.release
+            self._scopes.update(record.release.scopes)
+
+    def _has_old_scope(self, release: RenderedRelease) -> bool:
+        """Check whether a custom kind's scope differs from the one that the Release was rendered with."""
+        return any(self._scopes.get(kind) != used_scope for kind, used_scope in release.open_kinds.items())
 
     def _render(self, jobs: Collection[ReleaseJob], published: PublishedReleases | None = None) -> None:
         if not jobs:
@@ -127,7 +133,7 @@ class CompiledReleases:
             if is_trusted or not fresh.is_reused:
                 self._cache.keep(job, fresh)
 
-    def _bytes(self, address: ReleaseAddress) -> bytes:
+    def _read_bodies(self, address: ReleaseAddress) -> bytes:
         """Return a Release's file contents from memory or the cache, rendering it again if necessary."""
         if address not in self._bodies:
             job = self._jobs[address]

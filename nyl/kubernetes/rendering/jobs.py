@@ -32,7 +32,7 @@ _MOST_CHARACTERS = 64 * 1024 * 1024
 _MAX_STEPS = 2_000_000
 FORMAT = 7
 """Increment when the record format or the rendered output changes."""
-_BATCH_SIZE = 200
+_RELEASES_PER_WRITE = 200
 
 
 class BundleSource(Struct, frozen=True):
@@ -100,7 +100,7 @@ class BundleTemplates:
         """`context` contains `values`, and also `cluster` and `target` if there is a target."""
         self._context = context
         self._engine: TemplateEngine | None = None
-        self._plain: TemplateContext | None = None
+        self._without_inputs: TemplateContext | None = None
 
     def with_inputs(self, inputs: Mapping[str, Any] | None) -> "ReleaseTemplates":
         """Return a Release's renderer. `inputs` is None if it declares none."""
@@ -120,9 +120,9 @@ class BundleTemplates:
             )
         if inputs is not None:
             return self._engine.at({**self._context, "inputs": inputs})
-        if self._plain is None:
-            self._plain = self._engine.at(self._context)
-        return self._plain
+        if self._without_inputs is None:
+            self._without_inputs = self._engine.at(self._context)
+        return self._without_inputs
 
 
 class ReleaseTemplates:
@@ -131,7 +131,7 @@ class ReleaseTemplates:
     def __init__(self, templates: BundleTemplates, inputs: Mapping[str, Any] | None) -> None:
         self._templates = templates
         self._inputs = inputs
-        self._bound: TemplateContext | None = None
+        self._context: TemplateContext | None = None
 
     def render(self, text: str, file: str) -> BundleText:
         """Render a file. Raises NYL-TEMPLATE-INVALID with the file, the line and its text."""
@@ -139,10 +139,10 @@ class ReleaseTemplates:
             return BundleText(file, text, text, None)
         from nyl.project.templating.jinja import TemplateFailed
 
-        if self._bound is None:
-            self._bound = self._templates.bound(self._inputs)
+        if self._context is None:
+            self._context = self._templates.bound(self._inputs)
         try:
-            return BundleText(file, text, self._bound.render(text), self._bound)
+            return BundleText(file, text, self._context.render(text), self._context)
         except TemplateFailed as failure:
             location = Location(file, max(failure.line, 1))
             excerpt = line_excerpt(text, failure.line)
@@ -206,11 +206,11 @@ class ReleaseCache:
         version = f"{__version__}/{FORMAT}"
         self._record_table = CacheTable[CachedRelease](cache, "releases", version, CachedRelease)
         self._body_table = CacheTable[bytes](cache, "release-files", version, bytes)
-        self._fingerprint = helm if callable(helm) else lambda _: helm
+        self._tools_fingerprint = helm if callable(helm) else lambda _: helm
         self._artifacts = artifacts
-        self._listings: dict[tuple[int, str], str] = {}
-        self._records: dict[str, CachedRelease] = {}
-        self._bodies: dict[str, bytes] = {}
+        self._listing_digests: dict[tuple[int, str], str] = {}
+        self._pending_records: dict[str, CachedRelease] = {}
+        self._pending_bodies: dict[str, bytes] = {}
 
     def load(self, jobs: Mapping[ReleaseAddress, ReleaseJob]) -> dict[ReleaseAddress, CachedRelease]:
         """Return the cached records that are still valid."""
@@ -230,33 +230,33 @@ class ReleaseCache:
         release = fresh.release
         tree = job.source.tree
         identities = {path: entry.oid for path in release.sources if (entry := tree.entry(path)) is not None}
-        listings = {folder: self._listing(tree, folder) for folder in sorted(release.folders)}
-        tools = self._fingerprint(release.tools) if fresh.uses_helm else ""
-        self._records[job.key] = CachedRelease(release, identities, listings, tools, fresh.is_reused)
-        self._bodies[job.key] = fresh.bodies
-        if len(self._records) >= _BATCH_SIZE:
+        listings = {folder: self._listing_digest(tree, folder) for folder in sorted(release.folders)}
+        tools = self._tools_fingerprint(release.tools) if fresh.uses_helm else ""
+        self._pending_records[job.key] = CachedRelease(release, identities, listings, tools, fresh.is_reused)
+        self._pending_bodies[job.key] = fresh.bodies
+        if len(self._pending_records) >= _RELEASES_PER_WRITE:
             self.flush()
 
     def flush(self) -> None:
         """Write the pending Releases."""
-        self._body_table.put_many(self._bodies)
-        self._record_table.put_many(self._records)
-        self._records = {}
-        self._bodies = {}
+        self._body_table.put_many(self._pending_bodies)
+        self._record_table.put_many(self._pending_records)
+        self._pending_records = {}
+        self._pending_bodies = {}
 
     def _is_valid(self, record: CachedRelease, job: ReleaseJob) -> bool:
         tree = job.source.tree
-        if record.helm and record.helm != self._fingerprint(record.release.tools):
+        if record.helm and record.helm != self._tools_fingerprint(record.release.tools):
             return False
         if any(self._artifacts.digest(key) != digest for key, digest in record.release.artifacts.items()):
             return False
-        for path, identity in record.identities.items():
+        for path, object_id in record.identities.items():
             entry = tree.entry(path)
-            if entry is None or entry.oid != identity:
+            if entry is None or entry.oid != object_id:
                 return False
         if not all(_has_link(tree, path, target) for path, target in record.release.links.items()):
             return False
-        if any(self._listing(tree, folder) != digest for folder, digest in record.listings.items()):
+        if any(self._listing_digest(tree, folder) != digest for folder, digest in record.listings.items()):
             return False
         includes = record.release.includes
         if not includes:
@@ -264,11 +264,11 @@ class ReleaseCache:
         globs = IncludeGlobs(tree, job.source.entry_file, job.source.left_out)
         return all(globs.files(glob) == paths for glob, paths in includes.items())
 
-    def _listing(self, tree: WholeTree, folder: str) -> str:
+    def _listing_digest(self, tree: WholeTree, folder: str) -> str:
         key = (id(tree), folder)
-        if key not in self._listings:
-            self._listings[key] = listing_digest(tree, folder)
-        return self._listings[key]
+        if key not in self._listing_digests:
+            self._listing_digests[key] = listing_digest(tree, folder)
+        return self._listing_digests[key]
 
 
 def listing_digest(tree: WholeTree, folder: str) -> str:
@@ -279,4 +279,6 @@ def listing_digest(tree: WholeTree, folder: str) -> str:
 def _has_link(tree: WholeTree, path: str, target: str) -> bool:
     """Check that a path is a symlink to `target`, or that it has no entry if `target` is empty."""
     entry = tree.entry(path)
-    return not target if entry is None else entry.is_symlink and tree.link_target(path) == target
+    if entry is None:
+        return not target
+    return entry.is_symlink and tree.link_target(path) == target

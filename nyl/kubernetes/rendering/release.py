@@ -39,7 +39,7 @@ from nyl.kubernetes.rendering.jobs import FreshRelease, ReleaseJob
 from nyl.kubernetes.rendering.remote_releases import with_repository_url
 from nyl.kubernetes.rendering.reuse import PublishedReleases
 
-_BATCH_SIZE = 100
+_ENTRY_FILES_PER_READ = 100
 _QUEUE_DEPTH = 4
 """Number of queued Releases per Helm worker."""
 _MAX_CLIENT_SIDE_BYTES = 250_000
@@ -79,24 +79,25 @@ class Placement:
         """Return the object with its namespace set. Raises NYL-OBJECT-NAME, NYL-NAMESPACE-SCOPE."""
         metadata = manifest.value.get("metadata") or {}
         if not metadata.get("name") and not (manifest.is_hook and metadata.get("generateName")):
-            raise _unnamed(manifest, "generateName" in metadata)
+            raise _unnamed_error(manifest, "generateName" in metadata)
         namespace = metadata.get("namespace")
         scope = self._scope(kind_of(manifest.value))
         if scope is KindScope.CLUSTER:
-            if namespace and len(manifest.provenance) == 1:
+            is_handwritten = len(manifest.provenance) == 1
+            if namespace and is_handwritten:
                 problem = f"{_describe(manifest)} sets the namespace {namespace}, but its kind is cluster-scoped"
                 self.warnings.append(manifest.warning(problem, "remove `metadata.namespace`; Kubernetes ignores it"))
             return manifest
         if namespace:
-            self._check(manifest, namespace)
+            self._check_namespace(manifest, namespace)
             return manifest
         default = manifest.namespace or self.rules.destination
         if scope is None or default is None:
             return manifest
-        self._check(manifest, default)
+        self._check_namespace(manifest, default)
         rest = {key: value for key, value in metadata.items() if key not in ("name", "namespace")}
-        name = "name" if metadata.get("name") else "generateName"
-        placed = {name: metadata[name], "namespace": default, **rest}
+        name_field = "name" if metadata.get("name") else "generateName"
+        placed = {name_field: metadata[name_field], "namespace": default, **rest}
         return replace(manifest, value={**manifest.value, "metadata": placed})
 
     def _scope(self, kind: KindName) -> KindScope | None:
@@ -105,7 +106,7 @@ class Placement:
             scope = self.open_kinds[kind] = self.scopes.get(kind)
         return scope
 
-    def _check(self, manifest: Manifest, namespace: str) -> None:
+    def _check_namespace(self, manifest: Manifest, namespace: str) -> None:
         rules = self.rules
         if not rules.is_checked or namespace in rules.namespaces:
             return
@@ -127,10 +128,10 @@ def render_releases(
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
     """Yield rendered Releases in any order, then raise all errors together. `scopes` may grow during iteration."""
     problems = Problems()
-    window = session.options.concurrency * _QUEUE_DEPTH
+    max_pending = session.options.concurrency * _QUEUE_DEPTH
     pending: deque[_Pending] = deque()
     with _open_expander(session) as expander, ThreadPoolExecutor(session.options.concurrency) as pool:
-        for job, content in _with_contents(jobs):
+        for job, content in _with_entry_files(jobs):
             _check_cancelled(session.cancellation)
             try:
                 bundle = read_bundle(job.source, job.templates, content)
@@ -141,11 +142,11 @@ def render_releases(
                 recorded = published if published and published.has(job) else None
                 pending.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander, recorded)))
             else:
-                yield from _finish(job, bundle, ExpandedRelease(bundle.manifests), scopes, problems)
-            while len(pending) > window:
-                yield from _finish(*pending.popleft(), scopes, problems)
+                yield from _collect_result(job, bundle, ExpandedRelease(bundle.manifests), scopes, problems)
+            while len(pending) > max_pending:
+                yield from _collect_result(*pending.popleft(), scopes, problems)
         while pending:
-            yield from _finish(*pending.popleft(), scopes, problems)
+            yield from _collect_result(*pending.popleft(), scopes, problems)
     problems.raise_any()
 
 
@@ -159,13 +160,13 @@ class ReleaseFiles:
         self.warnings: list[Diagnostic] = []
         self._placement = placement
         self._marks_large_objects = marks_large_objects
-        self._first: dict[ObjectIdentity, Manifest] = {}
-        self._prefixes: Counter[ObjectIdentity] = Counter()
+        self._by_identity: dict[ObjectIdentity, Manifest] = {}
+        self._hooks_per_prefix: Counter[ObjectIdentity] = Counter()
 
     def add(self, manifest: Manifest) -> None:
         """Add an object. Raises NYL-OBJECT-NAME, NYL-NAMESPACE-SCOPE, NYL-OBJECT-TAKEN, NYL-MANIFEST-INVALID."""
         if kind_of(manifest.value)[0] == "kustomize.config.k8s.io":
-            raise _included_kustomization(manifest)
+            raise _kustomization_error(manifest)
         placed, content = self._serialized(self._placement.placed(manifest))
         if has_sops_values(placed.value, content):
             raise SopsEncrypted(f"a value in {_describe(placed)}", placed.location)
@@ -173,24 +174,24 @@ class ReleaseFiles:
         assert facts.identity is not None
         identity = placed.identity
         if identity.is_generated:
-            # Several hooks can share a prefix.
-            self._prefixes[identity] += 1
-            name = f"{identity.name}.hook-{self._prefixes[identity]}"
+            self._hooks_per_prefix[identity] += 1
+            name = f"{identity.name}.hook-{self._hooks_per_prefix[identity]}"
             identity = ObjectIdentity(identity.group, identity.kind, identity.namespace, name)
-        elif (first := self._first.get(facts.identity)) is not None:
+        elif (first := self._by_identity.get(facts.identity)) is not None:
             if first.value == placed.value:
-                return
+                return  # An exact duplicate is written once.
             origin = f"{first.location}{_origin_of(first)}"
             raise duplicate_object_error(facts.identity, origin, facts.origin, _origin_of(placed))
-        self._first[facts.identity] = placed
+        self._by_identity[facts.identity] = placed
         path = manifest_path(identity)
         if path in self.files:
-            raise _path_collision(path, self.files[path], placed)
+            raise _path_collision_error(path, self.files[path], placed)
         self.files[path] = facts
         self.bodies.append(content)
-        scope = declared_scope(placed)
-        if scope is not None:
-            self.scopes[scope[0]] = scope[1]
+        definition = declared_scope(placed)  # None unless the object is a CRD
+        if definition is not None:
+            kind, scope = definition
+            self.scopes[kind] = scope
         if _is_plain_secret(placed):
             self.warnings.append(_secret_warning(placed))
 
@@ -210,7 +211,7 @@ class ReleaseFiles:
                 manifest = _with_server_side_apply(manifest)
             return manifest, manifest_bytes(manifest)
         except (ValueError, TypeError) as error:
-            raise _unwritable(manifest, str(error)) from None
+            raise _unwritable_error(manifest, str(error)) from None
 
 
 def _needs_server_side_apply(manifest: Manifest) -> bool:
@@ -246,10 +247,10 @@ def _open_expander(session: RenderSession) -> Expander:
     )
 
 
-def _with_contents(jobs: Iterable[ReleaseJob]) -> Iterator[tuple[ReleaseJob, bytes]]:
+def _with_entry_files(jobs: Iterable[ReleaseJob]) -> Iterator[tuple[ReleaseJob, bytes]]:
     """Yield each job with its entry file's content, reading in batches."""
     remaining = iter(jobs)
-    while batch := list(islice(remaining, _BATCH_SIZE)):
+    while batch := list(islice(remaining, _ENTRY_FILES_PER_READ)):
         by_tree: dict[int, list[ReleaseJob]] = {}
         for job in batch:
             by_tree.setdefault(id(job.source.tree), []).append(job)
@@ -271,20 +272,21 @@ def _expand_bundle(
         job.project, job.destination or "default", job.kube_version, job.api_versions, job.cluster
     )
     if published is not None:
-        inputs = expander.expand(bundle.manifests, replace(context, only_inputs=True))
-        without_files = _render_files(job, bundle, replace(inputs, manifests=()), {})
+        dependencies = expander.expand(bundle.manifests, replace(context, only_inputs=True))
+        without_files = _render_files(job, bundle, replace(dependencies, manifests=()), {})
         if reused := published.restore(job, without_files.release):
             return reused
     return expander.expand(bundle.manifests, context)
 
 
-def _finish(
+def _collect_result(
     job: ReleaseJob,
     bundle: Bundle,
     expansion: Future[ExpandedRelease | FreshRelease] | ExpandedRelease,
     scopes: Mapping[KindName, KindScope],
     problems: Problems,
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
+    """Wait for a Release's expansion and yield its files. If it fails, add the error to `problems` instead."""
     try:
         expanded = expansion if isinstance(expansion, ExpandedRelease) else expansion.result()
         fresh = expanded if isinstance(expanded, FreshRelease) else _render_files(job, bundle, expanded, scopes)
@@ -298,7 +300,7 @@ def _render_files(
     job: ReleaseJob, bundle: Bundle, expansion: ExpandedRelease, scopes: Mapping[KindName, KindScope]
 ) -> FreshRelease:
     """Serialize a Release. `scopes` comes from other Releases' CRDs. Raises the errors of `ReleaseFiles.add`."""
-    placement = Placement(_rules(job, bundle), {**scopes, **_own_scopes(expansion)})
+    placement = Placement(_namespace_rules(job, bundle), {**scopes, **_own_scopes(expansion)})
     files = ReleaseFiles(placement, marks_large_objects=job.marks_large_objects)
     manifests = expansion.manifests
     if job.preview is not None:
@@ -318,10 +320,10 @@ def _render_files(
         links=expansion.links,
         tools=expansion.tools,
     )
-    return FreshRelease(rendered, b"".join(files.bodies), bool(expansion.tools))
+    return FreshRelease(rendered, b"".join(files.bodies), uses_helm=bool(expansion.tools))
 
 
-def _rules(job: ReleaseJob, bundle: Bundle) -> NamespaceRules:
+def _namespace_rules(job: ReleaseJob, bundle: Bundle) -> NamespaceRules:
     additional = bundle.spec.additional_namespaces
     return NamespaceRules(str(job.address), job.destination, additional, is_checked=job.is_scoped)
 
@@ -330,7 +332,7 @@ def _own_scopes(expansion: ExpandedRelease) -> dict[KindName, KindScope]:
     return dict(scope for manifest in expansion.manifests if (scope := declared_scope(manifest)) is not None)
 
 
-def _included_kustomization(manifest: Manifest) -> NylError:
+def _kustomization_error(manifest: Manifest) -> NylError:
     message = f"a {manifest.value['kind']}{_origin_of(manifest)} is input for Kustomize, not a Kubernetes object."
     fix = "remove its directory from `spec.include` and add a Kustomize document (k8s.nyl/v1) with `spec.path`"
     return NylError(Code.MANIFEST_INVALID, message, fix).at(manifest.location)
@@ -342,7 +344,7 @@ def _origin_of(manifest: Manifest) -> str:
     return f" (from {', '.join(parts)})" if parts else ""
 
 
-def _unwritable(manifest: Manifest, reason: str) -> NylError:
+def _unwritable_error(manifest: Manifest, reason: str) -> NylError:
     location = manifest.location
     message = f"{location}: {manifest.value['kind']}{_origin_of(manifest)} cannot be written as YAML: {reason}."
     return NylError(Code.MANIFEST_INVALID, message, "correct the value", location=location)
@@ -352,7 +354,7 @@ def _describe(manifest: Manifest) -> str:
     return f"{manifest.value['kind']} {manifest.identity.name}{_origin_of(manifest)}"
 
 
-def _path_collision(path: str, first: FileFacts, second: Manifest) -> NylError:
+def _path_collision_error(path: str, first: FileFacts, second: Manifest) -> NylError:
     location = second.location
     objects = f"{second.identity}{_origin_of(second)} and {first.identity} ({first.origin})"
     message = f"{location}: {objects} share the path {path}."
@@ -376,7 +378,7 @@ def _secret_warning(manifest: Manifest) -> Diagnostic:
     )
 
 
-def _unnamed(manifest: Manifest, is_generated: bool) -> NylError:
+def _unnamed_error(manifest: Manifest, is_generated: bool) -> NylError:
     location = manifest.location
     problem = "has no name"
     if is_generated:

@@ -102,7 +102,7 @@ class PublishedReleases(Struct, frozen=True, dict=True):
             record = msgspec.convert(self._records[str(job.address)], _Record)
             files, bodies = self._read_files(job, record)
         except (NylError, msgspec.ValidationError, KeyError, ValueError):
-            return None  # The record has another version's format, or a file was edited or deleted.
+            return None  # Another version of nyl wrote the record, or a file was edited or deleted.
         warnings = (
             Diagnostic(each.code, each.message, each.fix, Severity.WARNING, location=Location.parse(each.source))
             for each in record.warnings
@@ -117,7 +117,7 @@ class PublishedReleases(Struct, frozen=True, dict=True):
         )
         if _digest(self.plan, job, release) != record.digest:
             return None
-        return FreshRelease(release, b"".join(bodies), bool(release.tools), is_reused=True)
+        return FreshRelease(release, b"".join(bodies), uses_helm=bool(release.tools), is_reused=True)
 
     def _read_files(self, job: ReleaseJob, record: _Record) -> tuple[dict[str, FileFacts], list[bytes]]:
         assert self._tree is not None
@@ -136,31 +136,28 @@ class PublishedReleases(Struct, frozen=True, dict=True):
         try:
             return self._tree.index.releases if self._tree and self._tree.index else {}
         except NylError:
-            return {}  # A publication reports the invalid tree.
+            return {}  # Publishing reports the invalid index later.
 
 
 def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> dict[str, Any] | None:
     """Return a Release's entry for the index, or None if it must always be rendered."""
     if not (release.tools or release.artifacts):
-        return None  # Reading the inputs of plain manifests already renders them.
+        return None  # It has only plain manifests, and reading those already renders them.
     if any(warning.quotes_value for warning in release.warnings):
-        return None
-    installed = plan.session.versions_of(release.tools)
-    versions = {name: version_number(text) for name, text in installed.items() if text}
+        return None  # The record would store the warning, and the quoted value may be a password.
+    version_outputs = plan.session.versions_of(release.tools)
+    versions = {tool: version_number(output) for tool, output in version_outputs.items() if output}
     if not all(versions.values()):
-        return None
+        return None  # A tool printed no recognizable version number.
     by_source = groupby(release.files, lambda path: release.files[path].origin)
+    warnings = (warning for warning in release.warnings if warning.code is not Code.TEMPLATE_VALUE)
     record = _Record(
-        _digest(plan, job, release),
-        {"nyl": __version__, **versions},
-        [_Document(source, list(paths)) for source, paths in by_source],
-        {_format_kind(kind): scope for kind, scope in release.scopes.items()},
-        {_format_kind(kind): scope for kind, scope in release.open_kinds.items()},
-        [
-            _Warning(each.code, str(each.location), each.message, each.fix)
-            for each in release.warnings
-            if each.code is not Code.TEMPLATE_VALUE  # Reading the inputs finds these again.
-        ],
+        digest=_digest(plan, job, release),
+        versions={"nyl": __version__, **versions},
+        documents=[_Document(source, list(paths)) for source, paths in by_source],
+        defined_kinds={_format_kind(kind): scope for kind, scope in release.scopes.items()},
+        used_kinds={_format_kind(kind): scope for kind, scope in release.open_kinds.items()},
+        warnings=[_Warning(each.code, str(each.location), each.message, each.fix) for each in warnings],
     )
     return dict(msgspec.to_builtins(record))
 
@@ -173,7 +170,7 @@ def tool_changes(old: Index, new: Index, changed_paths: Collection[str]) -> list
             before = msgspec.convert(old.releases[address], _Record)
             after = msgspec.convert(new.releases[address], _Record)
         except msgspec.ValidationError:
-            continue  # The record has another version's format.
+            continue  # Another version of nyl wrote the record.
         changes = _version_changes(before, after)
         if changes and _has_changed_files(before, after, changed_paths):
             found.update(changes)

@@ -38,6 +38,9 @@ _SUBMODULE = "160000"
 _EXECUTABLE = "100755"
 _REGULAR = "100644"
 
+_Unpacked = Mapping[str, tuple[TreeEntry, bytes]]
+"""The Git entry and content of each file in a captured archive, by its path in the repository."""
+
 
 class Snapshot(Struct, frozen=True):
     """The vendored artifacts: key -> hex SHA-256. `folder` is relative to the root of `tree`."""
@@ -92,14 +95,16 @@ class Vendored(Struct, frozen=True):
 
     def digest(self, key: str) -> str | None:
         """Return the digest from the snapshot or the fallback."""
-        captured = self.snapshot.entries.get(key)
-        return captured if captured or self.elsewhere is None else self.elsewhere.digest(key)
+        vendored = self.snapshot.entries.get(key)
+        if vendored or self.elsewhere is None:
+            return vendored
+        return self.elsewhere.digest(key)
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
         """Read an artifact. Raises NYL-VENDOR-CORRUPT, and NYL-VENDOR-MISSING if there is no fallback."""
-        captured = self.snapshot.get(key)
-        if captured is not None:
-            return captured
+        vendored = self.snapshot.get(key)
+        if vendored is not None:
+            return vendored
         if self.elsewhere is None:
             message = (
                 f"{title_of(key)} is not in the vendor directory {self.snapshot.folder}, and `vendor.mode` is "
@@ -130,7 +135,8 @@ class Recorder:
             content = self.found.get(key)
         if content is None:
             content = self._read_previous(key)
-            content = self.elsewhere.read(key, fetch) if content is None else content
+            if content is None:
+                content = self.elsewhere.read(key, fetch)
             with self._lock:
                 self.found[key] = content
         return content
@@ -169,11 +175,11 @@ class Inspection:
 
     def read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
         """Read an artifact. Raises NYL-VENDOR-MISSING if it is neither vendored nor cached."""
-        captured = self.snapshot.get(key)
+        vendored = self.snapshot.get(key)
         with self._lock:
-            (self.used if captured is not None else self.missing).add(key)
-        if captured is not None:
-            return captured
+            (self.used if vendored is not None else self.missing).add(key)
+        if vendored is not None:
+            return vendored
         try:
             return self.elsewhere.read(key, _no_fetch)
         except NylError:
@@ -236,11 +242,11 @@ class CapturedTree:
     def __init__(self, place: str, commit: str, artifacts: Artifacts, tree: Callable[[], WholeTree]) -> None:
         """`tree` loads the whole commit and is called only for content missing from `artifacts`."""
         self.name = f"commit {commit[:12]}"
-        self._place = place
+        self._url_and_commit = place
         self._artifacts = artifacts
         self._tree = tree
-        self._folders: dict[str, Mapping[str, tuple[TreeEntry, bytes]]] = {}
-        self._files: dict[str, Mapping[str, tuple[TreeEntry, bytes]]] = {}
+        self._directory_archives: dict[str, _Unpacked] = {}
+        self._file_archives: dict[str, _Unpacked] = {}
         self._lock = threading.RLock()
 
     def files(self, suffixes: tuple[str, ...]) -> Mapping[str, str]:
@@ -250,13 +256,13 @@ class CapturedTree:
     def under(self, folder: str) -> Iterator[tuple[str, TreeEntry]]:
         """Yield all entries under a directory, sorted by path."""
         prefix = f"{folder}/" if folder else ""
-        part = self._load_directory(folder)
-        return ((path, entry) for path, (entry, _) in part.items() if path.startswith(prefix))
+        archive = self._load_directory(folder)
+        return ((path, entry) for path, (entry, _) in archive.items() if path.startswith(prefix))
 
     def entry(self, path: str) -> TreeEntry | None:
         """Return the file, symlink or submodule at a path."""
-        item = self._lookup(path)
-        return item[0] if item is not None else None
+        entry, _content = self._lookup(path) or (None, b"")
+        return entry
 
     def read_many(self, paths: Collection[str]) -> dict[str, bytes]:
         """Read files. Raises NYL-FILE-INACCESSIBLE if a path is not a regular file."""
@@ -264,36 +270,38 @@ class CapturedTree:
 
     def link_target(self, path: str) -> str:
         """Return the target of a symlink, which is captured separately from its directory."""
-        key = f"{LINK}{self._place}/{path}"
+        key = f"{LINK}{self._url_and_commit}/{path}"
         return os.fsdecode(self._artifacts.read(key, lambda: os.fsencode(self._tree().link_target(path))))
 
     def _content(self, path: str) -> bytes:
-        item = self._lookup(path)
-        if item is None or not item[0].is_regular:
+        entry, content = self._lookup(path) or (None, b"")
+        if entry is None or not entry.is_regular:
             message = f"{path} cannot be read: it is not a regular file of {self.name}."
             raise NylError(Code.FILE_INACCESSIBLE, message, "replace it with a regular file", location=Location(path))
-        return item[1]
+        return content
 
     def _lookup(self, path: str) -> tuple[TreeEntry, bytes] | None:
         with self._lock:
             for folder in _parents(path):
-                # A captured directory covers all its files, regardless of access order.
-                if folder in self._folders or self._artifacts.digest(f"{TREE}{self._place}/{folder}") is not None:
+                is_loaded = folder in self._directory_archives
+                if is_loaded or self._artifacts.digest(f"{TREE}{self._url_and_commit}/{folder}") is not None:
                     return self._load_directory(folder).get(path)
-            if path not in self._files:
-                self._files[path] = self._capture(f"{FILE}{self._place}/{path}", lambda: self._pack_file(path))
-            return self._files[path].get(path)
+            if path not in self._file_archives:
+                self._file_archives[path] = self._capture(
+                    f"{FILE}{self._url_and_commit}/{path}", lambda: self._pack_file(path)
+                )
+            return self._file_archives[path].get(path)
 
-    def _load_directory(self, folder: str) -> Mapping[str, tuple[TreeEntry, bytes]]:
+    def _load_directory(self, folder: str) -> _Unpacked:
         with self._lock:
-            for parent, part in self._folders.items():
+            for parent, archive in self._directory_archives.items():
                 if not parent or folder == parent or folder.startswith(f"{parent}/"):
-                    return part
-            key = f"{TREE}{self._place}/{folder}"
-            self._folders[folder] = self._capture(key, lambda: self._pack_directory(folder))
-            return self._folders[folder]
+                    return archive
+            key = f"{TREE}{self._url_and_commit}/{folder}"
+            self._directory_archives[folder] = self._capture(key, lambda: self._pack_directory(folder))
+            return self._directory_archives[folder]
 
-    def _capture(self, key: str, pack: Callable[[], bytes]) -> Mapping[str, tuple[TreeEntry, bytes]]:
+    def _capture(self, key: str, pack: Callable[[], bytes]) -> _Unpacked:
         try:
             return unpacked_entries(self._artifacts.read(key, pack))
         except (tarfile.TarError, EOFError, ValueError) as error:
@@ -373,7 +381,7 @@ def write_snapshot(root: Path, folder: str, entries: Mapping[str, str], contents
             if data is not None and _differs(directory / name, data):
                 _write(directory / name, data)
                 changed.append(f"{folder}/{name}")
-        point("vendored files written")
+        point("vendored files written")  # Tests simulate a crash at each `point`.
         index = encoded(entries)
         if _differs(directory / INDEX, index):
             _write(directory / INDEX, index)
