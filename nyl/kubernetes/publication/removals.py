@@ -1,4 +1,15 @@
-"""Predict what Argo CD does when objects leave a tree or an Application, and warn if that loses data or gets stuck."""
+"""Predict what Argo CD does when objects are removed or moved, and report if that loses data or gets stuck.
+
+A tree is the directory of manifests that nyl publishes for one DeploymentTarget. It has a directory for each Argo CD
+Application. The Applications themselves are synced by a parent Application, the catalog (an "app of apps").
+
+For example, deleting the Release `web` removes its Application from the tree, so the catalog prunes the Application.
+If the Application `cascades`, Argo CD deletes its objects too, including a Namespace that `api` may still use.
+
+The functions compare the `old` tree with the `new` one that replaces it. An old Application's `successor` is the same
+Application in the new tree, or None if it is removed. Callers use `outliving_files` and `namespace_errors` to plan an
+update, and then the functions named `*_warning` and `*_warnings` to describe it.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
@@ -29,7 +40,7 @@ _PREVIEW_MOVE_FIX = (
     "other environments' plans for the steps that keep their data"
 )
 OtherUsers = Callable[[str], Sequence[str]]
-"""Describes the Applications of other targets that have objects in a namespace."""
+"""Given a namespace, describes each Application of another target that has objects in it."""
 
 
 class _UsedNamespace(Struct, frozen=True):
@@ -37,13 +48,13 @@ class _UsedNamespace(Struct, frozen=True):
 
     error: NylError
     is_moved: bool
-    """Whether another Application of the tree takes it over."""
+    """Whether another Application of the tree takes it over. `move_warnings` reports that case."""
     is_automatic: bool
-    """Whether Argo CD deletes it without asking anyone."""
+    """Whether Argo CD deletes it without a manual sync or a confirmation."""
 
 
 def no_other_users(namespace: str) -> Sequence[str]:
-    """The `OtherUsers` of a target that has its cluster to itself."""
+    """Return no Applications. This is the `OtherUsers` of a target that does not share its cluster."""
     return ()
 
 
@@ -52,7 +63,8 @@ def namespace_errors(
 ) -> Iterator[NylError]:
     """Yield an error for each Namespace whose removal would delete objects that stay in the cluster.
 
-    `is_confirmed` includes those that Argo CD deletes only after a confirmation.
+    If Argo CD waits for a person before it deletes the Namespace, `removal_warnings` reports it instead. With
+    `is_confirmed`, that person is assumed to agree, as a teardown requires, so the Namespace is an error too.
     """
     removes_application = not old.application_files <= new.application_files
     if not removes_application and not _removes_namespace_file(old, new):
@@ -65,9 +77,10 @@ def namespace_errors(
 
 
 def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
-    """Return the files that must stay although their Application is removed, because it has delete hooks.
+    """Return the files that must stay on the branch although their Application is removed, because it has delete hooks.
 
-    Argo CD reads hooks from the branch's head. Beside the hooks alone, it could prune the objects before they run.
+    Argo CD reads the hooks from the branch's head when it deletes the Application. The Application's other files stay
+    too: if only the hooks remained, Argo CD could prune the other objects before the hooks run.
     """
     if old.application_files <= new.application_files:
         return set()
@@ -80,7 +93,9 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
 
 
 def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users) -> Iterator[Diagnostic]:
-    """Yield the warnings about replacing one tree with another."""
+    """Yield the warnings about the Applications and objects that the new tree removes or moves."""
+    # `contents` maps each object's name to its path in the tree. The name is the path in the Application's directory,
+    # such as `service/shop/web.yaml`, so it stays the same when the object moves to another Application.
     new_owners = _new_owners(old, new)
     for application, old_objects in old.contents.items():
         successor = new.applications.get(application.file)
@@ -97,6 +112,8 @@ def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_oth
 
         used_namespaces = list(_used_namespaces(old, new, application, others))
         if used_namespaces:
+            # The other two branches may advise confirming the deletion. Here, that would delete the Namespace together
+            # with the objects that other Applications have in it.
             for namespace in used_namespaces:
                 is_reported_elsewhere = namespace.is_moved or namespace.is_automatic
                 if not is_reported_elsewhere:
@@ -105,6 +122,7 @@ def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_oth
             yield from deletion_warnings(old, application)
         else:
             removed = old.manifests(path for path in leaving.values() if path not in moved)
+            # A Release without objects has a placeholder as its only file.
             is_emptied = PLACEHOLDER in new_objects and PLACEHOLDER not in old_objects
             yield from _pruning_warnings(successor, list(removed.values()), is_emptied=is_emptied)
 
@@ -117,7 +135,10 @@ def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_oth
 def move_warnings(
     old: TreeFiles, application: TreeApplication, successor: TreeApplication | None, moved: Mapping[str, str]
 ) -> Iterator[Diagnostic]:
-    """Warn about unprotected objects that leave an Application. `moved` describes each file's new Application."""
+    """Warn about objects that move to another Application, if Argo CD may delete them as they leave `application`.
+
+    `moved` maps each object's old path to the name of its new Application.
+    """
     at_risk_by_new_owner: dict[str, list[ObjectIdentity]] = {}
     for path, manifest in old.manifests(moved).items():
         if is_lost(manifest, application, successor) and not manifest.identity.is_generated:
@@ -139,7 +160,10 @@ def deletion_warnings(tree: TreeFiles, application: TreeApplication) -> Iterator
 
 
 def restoration_warnings(new: TreeFiles, restored: Collection[str]) -> Iterator[Diagnostic]:
-    """Warn about Applications that return after a removal that needed confirmation."""
+    """Warn about Applications that are added back while Argo CD may still wait for approval to delete them.
+
+    `restored` lists them as `<namespace>/<name>`.
+    """
     for application in (child for child in new.children if str(child) in restored):
         yield _warning(
             Code.REMOVAL_BLOCKED,
@@ -150,7 +174,11 @@ def restoration_warnings(new: TreeFiles, restored: Collection[str]) -> Iterator[
 
 
 def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Diagnostic | None:
-    """Warn if an abandoned tree has the same Applications. A central Argo CD manages all destination clusters."""
+    """Warn if `other`, an abandoned tree on the same branch, defines the same Applications as the new tree.
+
+    `is_central` means that one Argo CD manages all clusters. Otherwise, each cluster has its own Argo CD, so only
+    Applications with the same destination cluster conflict.
+    """
     shared = []
     for file, application in other.applications.items():
         if file not in new.applications:
@@ -174,7 +202,7 @@ def overlap_warning(other: TreeFiles, new: TreeFiles, *, is_central: bool) -> Di
 
 
 def is_lost(manifest: Manifest, application: TreeApplication, successor: TreeApplication | None) -> bool:
-    """Check whether Argo CD may delete an object that leaves an Application. Without a successor, that is deleted."""
+    """Check whether Argo CD may delete an object that leaves an Application, by pruning or with the Application."""
     if successor is None:
         return is_deleted_with(application, manifest)
     return successor.option(manifest, "Prune") != "false"
@@ -198,6 +226,7 @@ def _new_owners(old: TreeFiles, new: TreeFiles) -> dict[str, TreeApplication]:
 def _used_namespaces(
     old: TreeFiles, new: TreeFiles, application: TreeApplication, others: OtherUsers
 ) -> Iterator[_UsedNamespace]:
+    """Yield the Namespaces that leave an Application, and that Argo CD may delete while they are still in use."""
     successor = new.applications.get(application.file)
     new_objects = new.contents[successor] if successor else {}
     names_by_path = {}
@@ -223,12 +252,14 @@ def _used_namespaces(
             is_automatic = prunes_automatically and successor.option(namespace, "Prune") != "confirm"
         else:
             is_automatic = not old.needing_confirmation(application)
+        # `move_warnings` covers only this tree's objects, so a Namespace that another target uses is never "moved".
         name = names_by_path[path]
         is_moved = not users_in_other_targets and any(name in names for names in new.contents.values())
         yield _UsedNamespace(error, is_moved, is_automatic)
 
 
 def _missing_catalog_warnings(new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
+    # In a preview, an ApplicationSet manages the Applications instead of a catalog.
     has_parent = new.has_application_set or any(candidate.is_catalog for candidate in new.applications.values())
     if not has_parent:
         yield _warning(
@@ -260,6 +291,7 @@ def _delete_hook_warnings(old: TreeFiles, new: TreeFiles, application: TreeAppli
     hooks = old.delete_hooks(application)
     if not hooks:
         return
+    # `owner` needs the path of a file, which does not have to exist.
     if new.owner(f"{application.directory}/{PLACEHOLDER}"):
         return  # Another Application now syncs the directory.
     if application.cascades:
@@ -286,6 +318,7 @@ def _permission_warnings(old: TreeFiles, new: TreeFiles, application: TreeApplic
     definition = old.manifests([application.file])[application.file]
     objects = old.manifests(old.contents[application].values()).values()
     to_delete = [manifest.identity for manifest in objects if is_deleted_with(application, manifest)]
+    # The keys are phrases such as "kind Namespace".
     denied = dict(violations(project.value["spec"], definition, project.identity.namespace, to_delete))
     if to_delete and denied:
         yield _warning(

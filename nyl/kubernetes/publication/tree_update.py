@@ -1,6 +1,10 @@
-"""Plan a tree update: the file changes and the resulting index.
+"""Plan the file changes that replace a DeploymentTarget's existing manifests (its tree) with newly rendered ones.
 
-A source that became unreadable does not count as deleted, so its manifests are kept.
+The tree's index, `_nyl/index.json`, lists the files that nyl owns and the source files that they were rendered from.
+For example, after the Release `web` is deleted, the update removes the files of `web` that the index lists.
+
+Call `tree_update` to plan, and `TreeUpdate.check` before writing. The check also protects against accidental removals:
+if `web` only seems deleted because its `apiVersion` has a typo, the update is rejected.
 """
 
 import posixpath
@@ -35,14 +39,14 @@ class TreeUpdate(Struct, frozen=True):
     target: str
     changes: TreeChanges
     index: Index
-    """The resulting index. The existing index is reused if the tree is unchanged."""
+    """The index after the update. It is the existing one if the tree is unchanged."""
     writes_index: bool
     unreadable: tuple[NylError, ...] = ()
     """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
     kept: tuple[str, ...] = ()
-    """Files whose objects this update removes from the cluster, but that stay until their delete hooks have run."""
+    """The files of Applications that this update removes. They stay so that Argo CD can run their delete hooks."""
     losses: tuple[NylError, ...] = ()
-    """Errors for changes that would delete or take over objects that stay in this tree or another target's."""
+    """Errors for changes that would delete or take over objects that this target or another one still deploys."""
 
     @property
     def is_empty(self) -> bool:
@@ -50,7 +54,7 @@ class TreeUpdate(Struct, frozen=True):
         return self.changes.is_empty and not self.writes_index
 
     def check(self, *, force: bool) -> None:
-        """Raise the errors that prevent the update. `force` lifts only NYL-TREE-EDITED."""
+        """Raise the errors that prevent the update. `force` only allows overwriting manual edits."""
         problems = Problems()
         for error in (*self.unreadable, *self.losses):
             problems.add(error)
@@ -69,9 +73,10 @@ def tree_update(
     owner: IndexOwner | None = None,
     read: ReadFiles = lambda paths: {},
 ) -> TreeUpdate:
-    """Plan an update from the existing index `found`, whose files `read` returns.
+    """Plan the update that writes the rendered `tree`. Raises NYL-TREE-FOREIGN if another target owns the destination.
 
-    Raises NYL-TREE-FOREIGN if the index belongs to another target.
+    `found` is the destination's index, if it has one. `present` lists the destination's files, and `read` returns
+    their contents. `owner` is the unit that publishes the tree, or None for a command such as `nyl publish-tree`.
     """
     target = tree.target
     if found is not None and found.target != target.name:
@@ -80,8 +85,10 @@ def tree_update(
     new = TreeFiles.rendered(tree)
     old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
 
+    # A removed Application with delete hooks leaves its files behind. The index then lists them as kept, not as owned.
     newly_kept = outliving_files(old, new)
     already_kept = _remaining_kept_files(found, present)
+    # If an Application syncs their directory again, it must not deploy them. Owning them lets the update remove them.
     owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
     kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
@@ -126,6 +133,11 @@ def _remaining_kept_files(index: Index | None, present: ExistingFiles) -> dict[s
 
 
 def _last_applications(old_index: Index, old: TreeFiles, new: TreeFiles) -> tuple[str, ...]:
+    """If the new tree has no workload Applications, return those that it had last. A teardown waits for them.
+
+    The workload Applications, or `children`, are all except the catalog, which is their parent.
+    """
+    # A tree has at most one catalog, so a second file must be a child. Counting files avoids parsing them.
     has_children = len(new.application_files) > 1 or bool(new.children)
     if has_children:
         return ()
@@ -145,6 +157,7 @@ def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> 
 
 
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
+    """Describe the desired files. State files are not manifests: they contain values for the inputs of Releases."""
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
     non_manifests = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
     return DesiredFiles(
@@ -167,7 +180,8 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
         tree.commit,
         owner,
         tree.project,
-        # Only a unit has a receipt that can vouch for the records.
+        # With these records, the next run can reuse unchanged Releases. It trusts them only if the index matches the
+        # digest in a receipt, and only a unit has a receipt.
         releases=tree.records() if owner else {},
     )
 
@@ -181,19 +195,24 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
     no_longer_read = old_sources.keys() - new_sources.keys()
     changed_or_unread = {path for path, digest in old_sources.items() if new_sources.get(path) != digest}
     unread_names = set(map(posixpath.basename, no_longer_read))
+    # By default, directories are named after the group and the Release, as in `platform/web/`.
     removed_directories = {part for path in removed for part in path.split("/")[:-1]}
 
     def may_be_source(item: Unreadable) -> bool:
         file = item.location.file
         has_declaring_kind = not _DECLARING_KINDS.isdisjoint(item.kinds)
         if item.is_opaque:
+            # Only the path is known, as for a symlink, a submodule or a Git LFS pointer.
             if any(map(item.covers, no_longer_read)):
                 return True  # A former source file is at or under that path.
+            # Compare file names too, because the commit that put the file into LFS may also have moved it.
             return item.cause is UnreadableCause.LFS and posixpath.basename(file) in unread_names
         if item.cause is UnreadableCause.ENVELOPE:
+            # The document has a mistyped `apiVersion` or `kind`. If its file was moved, its name still identifies it.
             if file in changed_or_unread:
                 return True
             return has_declaring_kind and not removed_directories.isdisjoint(item.names)
+        # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
         if not has_declaring_kind:
             return False
         return file in no_longer_read or (file in changed_or_unread and "ApplicationGroup" in item.kinds)
@@ -209,7 +228,7 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
 
 
 def _source_files(inputs: Mapping[str, str]) -> dict[str, str]:
-    """Return the file entries of an index's inputs, keyed by repository path."""
+    """Return the digest of each source file by its path. Skip other inputs, whose keys start with `@`."""
     files = {_REMOTE_PREFIX.sub("", key): digest for key, digest in inputs.items()}
     return {path: digest for path, digest in files.items() if not path.startswith(RESERVED)}
 

@@ -1,7 +1,13 @@
-"""Assemble a tree from Releases, Namespaces, the catalog and state files.
+"""Combine a DeploymentTarget's rendered Releases into its tree: the directory of manifests that Argo CD syncs.
 
-Conflicts are errors, and manifests that would not reach the cluster produce warnings. File contents are loaded on
-demand, and generated objects are cached in serialized form.
+    platform/web/     the objects of the Release `web` in the group `platform`, and its generated Namespace
+    _nyl/namespaces/  generated Namespaces that belong to no Release
+    _nyl/catalog/     the catalog: Argo CD's Applications and AppProjects, and a parent Application that syncs them
+
+A tree can also have state files, which contain values for the inputs of Releases.
+
+`TreeAssembly.tree` is the entry point. It generates the Namespaces and the catalog, raises errors for conflicts between
+Releases, and warns about manifests that would not reach the cluster. The files of Releases are read only on demand.
 """
 
 import hashlib
@@ -61,6 +67,7 @@ _Overrides = Mapping[ReleaseAddress, Mapping[str, Any]]
 _MAX_APPLICATION_BYTES = 10_000_000
 """Argo CD's default limit for the manifests of one directory Application."""
 _PACKAGE_FILES = ("Chart.yaml", "kustomization.yaml", "kustomization.yml", "Kustomization")
+"""The files that mark a directory as a Helm chart or a kustomization."""
 
 
 class ReleaseBytes(Struct, frozen=True):
@@ -85,6 +92,7 @@ class TreeAssembly(Struct, frozen=True):
         extra_files = _serialize_objects(self.plan.session.known, generated)  # the files that no Release renders
         for state_file in self.inputs.state_files:
             extra_files[state_file.path] = content_facts(state_file.content), state_file.content
+        # Argo CD cannot sync an Application whose directory is missing, so an empty one gets a `.gitkeep`.
         for folder in self._empty_folders(generated):
             extra_files[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
         check_folders(self.plan, problems)
@@ -142,6 +150,7 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
+        # In a project with previews, an error suggests a namespace that ends in the target's name.
         name_for_fixes = self.plan.target.name if has_previews else None
         try:
             managed = managed_namespaces(self.users(), self.plan.groups, name_for_fixes)
@@ -156,7 +165,7 @@ class TreeAssembly(Struct, frozen=True):
             yield catalog_path(manifest.identity), manifest
 
     def users(self) -> Iterator[NamespaceUser]:
-        """Yield each Release's namespace usage."""
+        """Yield, for each Release, the namespaces that it deploys to and the Namespace objects that it defines."""
         for address, planned in self.plan.releases.items():
             release = self.releases[address]
             namespaces = (*filter(None, (planned.destination,)), *release.spec.additional_namespaces)
@@ -177,7 +186,7 @@ class TreeAssembly(Struct, frozen=True):
             else:
                 other_files.update({remote.key(path): digest for path, digest in release.sources.items()})
             for path, target in release.links.items():
-                # A locked commit's symlinks cannot change without changing the keys of its files.
+                # Another repository's symlinks need no entry: its files' keys already contain the commit.
                 if target and remote is None:
                     other_files[f"{LINK}{path}"] = hashlib.sha256(os.fsencode(target)).hexdigest()
         check_sources(local_files, problems)
@@ -196,7 +205,7 @@ class CompiledContents:
     """Reads the files of a rendered tree."""
 
     def __init__(self, others: Mapping[str, bytes], releases: Collection[ReleaseBytes]) -> None:
-        """`others` are the files that do not come from a bundle."""
+        """`others` has the contents of the files that no Release renders, by path."""
         self._others = others
         self._releases = {release.folder: release for release in releases}
 
@@ -232,7 +241,7 @@ class CompiledContents:
 
 
 def has_objects(content: bytes) -> bool:
-    """Return whether a file has documents that belong in a bundle, without rendering its templates."""
+    """Return whether a file has documents that a Release could deploy, without rendering its templates."""
     documents = split_documents(content.decode("utf-8-sig", "replace").replace("\r\n", "\n"))
     versions = (document.api_version() for document in documents if document.kind())
     return any(version and "gitops.nyl/" not in version for version in versions)
@@ -255,7 +264,10 @@ def check_objects(
 
 
 def check_includes(plan: TargetPlan, releases: Mapping[ReleaseAddress, RenderedRelease], problems: Problems) -> None:
-    """Add NYL-INCLUDE-INVALID for each file that two Releases include. Globs from the root may share files."""
+    """Add NYL-INCLUDE-INVALID for each file that two Releases include.
+
+    A glob that starts at the repository root, such as `/shared/*.yaml`, is exempt, so that Releases can share files.
+    """
     owners: dict[tuple[str, str], ReleaseAddress] = {}
     for address, release in releases.items():
         planned = plan.releases[address]
@@ -274,6 +286,7 @@ def check_includes(plan: TargetPlan, releases: Mapping[ReleaseAddress, RenderedR
 def check_folders(plan: TargetPlan, problems: Problems) -> None:
     """Add NYL-PATH-COLLISION if Release directories overlap, ignoring case: two Applications would sync them."""
     folders = {address: f"{folder.lower()}/" for address, folder in plan.folders.items()}
+    # In sorted order, a directory precedes those inside it. `outer` is the stack of Releases around the current one.
     outer: list[ReleaseAddress] = []
     for address in sorted(folders, key=lambda address: (folders[address], address)):
         while outer and not folders[address].startswith(folders[outer[-1]]):
@@ -284,7 +297,7 @@ def check_folders(plan: TargetPlan, problems: Problems) -> None:
 
 
 def check_sources(sources: Iterable[str], problems: Problems) -> None:
-    """Add NYL-PATH-REFUSED for source paths that start with the index's reserved prefix."""
+    """Add NYL-PATH-REFUSED for source paths that start with `@`, which `_nyl/index.json` reserves."""
     for path in sources:
         try:
             check_path(path)
@@ -321,7 +334,7 @@ def _kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName
 
 
 def _serialize_objects(cache: Cache, manifests: Mapping[str, Manifest]) -> dict[str, tuple[FileFacts, bytes]]:
-    """Serialize objects, and return their metadata and contents by path."""
+    """Return the metadata and YAML of generated objects by path. The YAML is cached."""
     keys = {path: digest_of([manifest.value, manifest.provenance]) for path, manifest in manifests.items()}
     table = CacheTable[bytes](cache, "written-objects", f"{__version__}/1", bytes)
     cached = table.get_many(keys.values())
@@ -341,13 +354,13 @@ def _argocd_warnings(
     generated: Collection[Manifest],
     files: Mapping[str, FileFacts],
 ) -> Iterator[Diagnostic]:
-    """Warn about Applications that their projects forbid or that are too large."""
+    """Warn about Applications that their AppProjects forbid or that are too large."""
     paths = sorted(files)
     unknown = _kinds_of_unknown_scope(releases.values())
 
     def objects_in(source_path: str) -> Iterator[ObjectIdentity]:
         directory = source_path.removeprefix(f"{plan.target.target.publication.prefix}/")
-        # "0" is the character after "/".
+        # "0" is the character after "/", so this slice of the sorted paths is everything under the directory.
         for path in paths[bisect_left(paths, f"{directory}/") : bisect_left(paths, f"{directory}0")]:
             identity = files[path].identity
             if identity is None:
@@ -370,6 +383,8 @@ def _unused_manifests(plan: TargetPlan, used: Collection[str]) -> Iterator[Diagn
     """Warn about manifests in local groups that are not `used`, except in chart and Kustomize directories."""
     tree = plan.session.tree
     if isinstance(tree, RecordingTree):
+        # This rendering only computes a fingerprint for the unit's execution key. That is cached until a file that was
+        # read changes, so unused files must not be read.
         return
     for group in plan.groups.values():
         if group.source.is_remote:
@@ -408,6 +423,7 @@ def _catalog_objects(
             problems.add(error)
             continue
         if manifest is not None:
+            # Argo CD must be able to delete a preview's objects without a confirmation.
             is_preview = bool(context.target.copy_of)
             manifests.append(without_protection(manifest) if is_preview else manifest)
     objects, conflicts = unique_objects(manifests)

@@ -1,7 +1,11 @@
-"""Render a DeploymentTarget, reusing cached and published Releases.
+"""Render all Releases of a DeploymentTarget, and assemble them into one directory of manifests.
 
-Releases depend on each other only through CustomResourceDefinitions, which determine a kind's scope. A Release is
-rendered again if it used a kind before its scope was known.
+`compile_target` finds the Releases, resolves their inputs and calls `compile_plan`. Each Release comes from the first
+source that has it unchanged: the local cache, the published branch (only with `reuse`), or a new rendering.
+
+Releases depend on each other only through CustomResourceDefinitions, which determine whether a kind is namespaced (its
+scope). For example, if `web` has a Widget and is rendered before the Release that defines Widgets, the Widget gets no
+default namespace. `web` is then rendered a second time.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -27,7 +31,7 @@ from nyl.kubernetes.rendering.reuse import PublishedReleases, Reuse, release_rec
 def compile_target(
     session: RenderSession, target: DeploymentTarget, open_state: Callable[[], PublicationState]
 ) -> RenderedTree:
-    """Render a target. `open_state` reads its published state if a binding needs it.
+    """Render a target. `open_state` opens its published files, and is called only if an input is read from them.
 
     Raises all errors of the first stage that fails: groups, inputs, Releases or assembly.
     """
@@ -37,7 +41,7 @@ def compile_target(
 
 
 def compile_plan(plan: TargetPlan, inputs: ResolvedInputs, reuse: Reuse | None = None) -> RenderedTree:
-    """Like `compile_target`, with inputs that are already resolved."""
+    """Render a target whose Releases and inputs are known. `reuse` allows copying Releases from the branch."""
     session = plan.session
     target = plan.target
     with collector_paused():
@@ -53,7 +57,7 @@ def compile_plan(plan: TargetPlan, inputs: ResolvedInputs, reuse: Reuse | None =
 
 
 class CompiledReleases:
-    """A set of rendered Releases. The renderer is imported only on a cache miss."""
+    """The rendered Releases of a set of jobs."""
 
     def __init__(
         self,
@@ -85,14 +89,14 @@ class CompiledReleases:
         return len(self._rendered)
 
     def contents(self, folders: Mapping[ReleaseAddress, str]) -> list[ReleaseBytes]:
-        """Return a content reader for each Release. `folders` are relative to the prefix."""
+        """Return a content reader for each Release. `folders` has each Release's directory in the output."""
         return [
             ReleaseBytes(folders[address], release, partial(self._read_bodies, address))
             for address, release in self._releases.items()
         ]
 
     def records(self, plan: TargetPlan) -> dict[str, Any]:
-        """Return the `releases` of the index."""
+        """Return the records with which a later run can reuse these Releases, for `_nyl/index.json`."""
         return {
             str(address): record
             for address, job in self._jobs.items()
@@ -103,12 +107,14 @@ class CompiledReleases:
         self._load_cached()
         uncached = [job for address, job in self._jobs.items() if address not in self._releases]
         self._render(uncached, self._published)
+        # All CustomResourceDefinitions are known only now.
         outdated = [self._jobs[address] for address, release in self._releases.items() if self._has_old_scope(release)]
         self._render(outdated)
         self._cache.flush()
 
     def _load_cached(self) -> None:
         for address, record in self._cache.load(self._jobs).items():
+            # A run that may not copy files from the branch, such as a forced one, must not use cached copies either.
             if record.is_reused and self._published is None:
                 continue
             self._releases[address] = record.release
@@ -119,6 +125,7 @@ class CompiledReleases:
         return any(self._scopes.get(kind) != used_scope for kind, used_scope in release.open_kinds.items())
 
     def _render(self, jobs: Collection[ReleaseJob], published: PublishedReleases | None = None) -> None:
+        """Render jobs, or copy their files from `published`. The renderer is imported only if there is a job."""
         if not jobs:
             return
         from nyl.kubernetes.rendering.release import render_releases
@@ -130,6 +137,7 @@ class CompiledReleases:
             self._scopes.update(fresh.release.scopes)
             if not fresh.is_reused:
                 self._rendered.add(job.address)
+            # Files from the branch are cached only if the unit's receipt proves that the unit published them.
             if is_trusted or not fresh.is_reused:
                 self._cache.keep(job, fresh)
 

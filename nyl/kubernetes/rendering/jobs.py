@@ -1,6 +1,10 @@
 """The inputs and result of rendering one Release, and a cache that keeps the result until a dependency changes.
 
-Bundle files are rendered with the `values`, `cluster`, `target` and, if declared, `inputs` variables.
+A Release's bundle is the file that declares it (the entry file) and the files that it includes. They are Jinja
+templates with the variables `values`, `cluster` and `target`, and `inputs` if the Release declares any.
+
+A `ReleaseJob` combines a `BundleSource`, which locates these files, with the `ReleaseTemplates` that render each one to
+a `BundleText`. Running the job produces a `FreshRelease`, which `ReleaseCache` stores as a `CachedRelease`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -30,8 +34,9 @@ if TYPE_CHECKING:
 _MOST_CHARACTERS = 64 * 1024 * 1024
 """Maximum length of one rendered file."""
 _MAX_STEPS = 2_000_000
+"""Maximum number of loop iterations and calls in the template of one file."""
 FORMAT = 7
-"""Increment when the record format or the rendered output changes."""
+"""Increment when the format of `CachedRelease` or the rendered output changes."""
 _RELEASES_PER_WRITE = 200
 
 
@@ -41,7 +46,7 @@ class BundleSource(Struct, frozen=True):
     tree: WholeTree
     document: ReleaseDocument
     left_out: Sequence[str] = ()
-    """Directories excluded from the source."""
+    """Directories that include globs skip."""
     origin: str = ""
     """The repository URL for provenance comments, or '' for the project's repository."""
     has_release: bool = True
@@ -58,7 +63,7 @@ class BundleSource(Struct, frozen=True):
 
 
 class BundleText:
-    """A rendered file with a mapping to its source lines."""
+    """A file's template `source` and rendered `text`. `context` is None if no template was rendered."""
 
     def __init__(self, file: str, source: str, text: str, context: "TemplateContext | None") -> None:
         self.file = file
@@ -73,7 +78,7 @@ class BundleText:
         return self._context.template_line(self.source, rendered_line)
 
     def check_values(self) -> tuple[Diagnostic, ...]:
-        """Return the warnings about inserted values. Raises NYL-TEMPLATE-INVALID for a corrupted value."""
+        """Warn about values that the template inserts. Raises NYL-TEMPLATE-INVALID if inserting corrupts a value."""
         return report_problems(self._context.problems(self.source), Location(self.file, 1)) if self._context else ()
 
     def located(self, error: NylError) -> NylError:
@@ -94,7 +99,7 @@ class BundleText:
 
 
 class BundleTemplates:
-    """Renders files for one target. Releases with the same inputs share results."""
+    """The template engine and variables that all Releases of a target share, and with them its cached results."""
 
     def __init__(self, context: Mapping[str, Any]) -> None:
         """`context` contains `values`, and also `cluster` and `target` if there is a target."""
@@ -107,11 +112,12 @@ class BundleTemplates:
         return ReleaseTemplates(self, inputs)
 
     def bound(self, inputs: Mapping[str, Any] | None) -> "TemplateContext":
-        """Return a template context. Jinja is imported only when a file contains template tags."""
+        """Return the engine with its variables set. Jinja is imported only when a file contains template tags."""
         if self._engine is None:
             from nyl.kubernetes.model.yaml_reading import KubectlRules
             from nyl.project.templating.jinja import RAW_HINT, TemplateEngine, TemplateRules
 
+            # These three phrases appear in the errors of templates.
             names = "`values`, `cluster`, `target` and the declared `inputs`"
             where = "`values` of the DeploymentTarget or its Cluster, or declare an input of the Release"
             hint = f"{RAW_HINT}, or list the file in the Release's `spec.includeRaw`"
@@ -126,7 +132,7 @@ class BundleTemplates:
 
 
 class ReleaseTemplates:
-    """Renders the files of one Release's bundle."""
+    """Renders the files of one Release's bundle, with the target's variables and the Release's `inputs`."""
 
     def __init__(self, templates: BundleTemplates, inputs: Mapping[str, Any] | None) -> None:
         self._templates = templates
@@ -160,6 +166,7 @@ class ReleaseJob(Struct, frozen=True):
     address: ReleaseAddress
     source: BundleSource
     project: ExpansionProject
+    """The settings for finding charts and components."""
     templates: ReleaseTemplates
     destination: str | None
     """The default namespace."""
@@ -172,17 +179,19 @@ class ReleaseJob(Struct, frozen=True):
     cluster: str | None = None
     preview: PreviewScope | None = None
     marks_large_objects: bool = False
+    """Whether objects that are too large for client-side apply get the sync option `ServerSideApply=true`."""
 
 
 class FreshRelease(Struct, frozen=True):
-    """A Release that was just rendered or reused."""
+    """A job's result: a Release that was just rendered, or copied from the published branch."""
 
     release: RenderedRelease
     bodies: bytes
     """The concatenated file contents."""
     uses_helm: bool
+    """Whether the Release needs any external tool: Helm or Kustomize."""
     is_reused: bool = False
-    """Whether the files come from the published tree."""
+    """Whether the files were copied from the published branch."""
 
 
 class CachedRelease(Struct, frozen=True):
@@ -190,11 +199,11 @@ class CachedRelease(Struct, frozen=True):
 
     release: RenderedRelease
     identities: Mapping[str, str]
-    """Object ID of each source file."""
+    """The Git object ID of each source file, by path."""
     listings: Mapping[str, str]
     """Digest of each directory listing that affects the result."""
     helm: str
-    """Fingerprint of the Release's tools, or '' if it needs none."""
+    """A fingerprint of the versions of Helm and Kustomize, or '' if the Release needs neither."""
     is_reused: bool = False
 
 
@@ -202,7 +211,7 @@ class ReleaseCache:
     """Stores Releases by job key. File contents are stored separately and loaded on demand."""
 
     def __init__(self, cache: Cache, helm: str | Callable[[Sequence[str]], str], artifacts: Artifacts) -> None:
-        """`helm` is the fingerprint of all tools, or a function that returns it for the given ones."""
+        """`helm` returns a fingerprint of the named tools' versions. A string is used for any set of tools."""
         version = f"{__version__}/{FORMAT}"
         self._record_table = CacheTable[CachedRelease](cache, "releases", version, CachedRelease)
         self._body_table = CacheTable[bytes](cache, "release-files", version, bytes)
@@ -245,6 +254,7 @@ class ReleaseCache:
         self._pending_bodies = {}
 
     def _is_valid(self, record: CachedRelease, job: ReleaseJob) -> bool:
+        """Check that the tools, downloads, source files, symlinks, directories and include matches are unchanged."""
         tree = job.source.tree
         if record.helm and record.helm != self._tools_fingerprint(record.release.tools):
             return False

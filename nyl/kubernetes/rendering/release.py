@@ -1,6 +1,11 @@
-"""Render Releases to files: expand their documents, assign namespaces and serialize the objects.
+"""Render Releases to files, one per Kubernetes object. `render_releases` takes each Release through three steps:
 
-Releases are rendered sequentially and their charts in parallel.
+1. `read_bundle` renders the templates in the Release's file and its includes, which together are its bundle.
+2. `_expand_bundle` replaces documents such as a HelmChart with the objects that they generate.
+3. `_render_files` sets default namespaces with `Placement`, and serializes the objects with `ReleaseFiles`.
+
+Only step 2 runs in parallel. A kind's scope is whether it is namespaced or cluster-wide. The scopes of custom kinds
+come from CustomResourceDefinitions (CRDs), which may belong to another Release.
 """
 
 import json
@@ -45,6 +50,7 @@ _QUEUE_DEPTH = 4
 _MAX_CLIENT_SIDE_BYTES = 250_000
 """Client-side apply copies an object into its annotations. They are limited to 256 KiB, and controllers add others."""
 _Pending = tuple[ReleaseJob, Bundle, "Future[ExpandedRelease | FreshRelease]"]
+"""A Release whose `_expand_bundle` was submitted to a worker."""
 
 
 class NamespaceRules(Struct, frozen=True):
@@ -70,9 +76,9 @@ class Placement:
 
     rules: NamespaceRules
     scopes: Mapping[KindName, KindScope]
-    """Scopes declared by the tree's CustomResourceDefinitions."""
+    """The scopes that the CRDs known so far declare."""
     open_kinds: dict[KindName, KindScope | None] = field(default_factory=dict)
-    """The scope used for each kind that is not in the built-in table."""
+    """Collects the scope that was used for each custom kind, or None if it was unknown."""
     warnings: list[Diagnostic] = field(default_factory=list)
 
     def placed(self, manifest: Manifest) -> Manifest:
@@ -83,6 +89,7 @@ class Placement:
         namespace = metadata.get("namespace")
         scope = self._scope(kind_of(manifest.value))
         if scope is KindScope.CLUSTER:
+            # The provenance lists the source file, and then each chart or other step that generated the object.
             is_handwritten = len(manifest.provenance) == 1
             if namespace and is_handwritten:
                 problem = f"{_describe(manifest)} sets the namespace {namespace}, but its kind is cluster-scoped"
@@ -91,6 +98,7 @@ class Placement:
         if namespace:
             self._check_namespace(manifest, namespace)
             return manifest
+        # `manifest.namespace` is the default that the object's chart sets, if any.
         default = manifest.namespace or self.rules.destination
         if scope is None or default is None:
             return manifest
@@ -126,7 +134,11 @@ def render_releases(
     scopes: Mapping[KindName, KindScope],
     published: PublishedReleases | None = None,
 ) -> Iterator[tuple[ReleaseJob, FreshRelease]]:
-    """Yield rendered Releases in any order, then raise all errors together. `scopes` may grow during iteration."""
+    """Yield rendered Releases in any order, then raise all errors together.
+
+    The caller may add each Release's CRDs to `scopes` while it iterates. With `published`, an unchanged Release is
+    copied from the published branch instead of being expanded.
+    """
     problems = Problems()
     max_pending = session.options.concurrency * _QUEUE_DEPTH
     pending: deque[_Pending] = deque()
@@ -151,7 +163,10 @@ def render_releases(
 
 
 class ReleaseFiles:
-    """Turns the expanded objects of one Release into files, one at a time."""
+    """Turns the expanded objects of one Release into files, one at a time.
+
+    With `marks_large_objects`, an object that is too large for client-side apply gets `ServerSideApply=true`.
+    """
 
     def __init__(self, placement: Placement, *, marks_large_objects: bool = False) -> None:
         self.files: dict[str, FileFacts] = {}
@@ -172,8 +187,10 @@ class ReleaseFiles:
             raise SopsEncrypted(f"a value in {_describe(placed)}", placed.location)
         facts = file_facts(placed, content)
         assert facts.identity is not None
+        # `facts.identity` finds duplicates, and omits the namespace of a cluster-wide kind. `identity` names the file.
         identity = placed.identity
         if identity.is_generated:
+            # Several hooks can have the same `generateName`, so their files are numbered.
             self._hooks_per_prefix[identity] += 1
             name = f"{identity.name}.hook-{self._hooks_per_prefix[identity]}"
             identity = ObjectIdentity(identity.group, identity.kind, identity.namespace, name)
@@ -215,12 +232,12 @@ class ReleaseFiles:
 
 
 def _needs_server_side_apply(manifest: Manifest) -> bool:
-    """Check whether the object's annotations would exceed their limit with kubectl's copy of the object."""
+    """Check whether the annotations would exceed their limit once kubectl adds `last-applied-configuration`."""
     annotations = manifest.value["metadata"].get("annotations") or {}
     if not isinstance(annotations, Mapping) or "Replace=true" in split_options(manifest.annotation(ANNOTATION)):
         return False
     copy = json.dumps(manifest.value, separators=(",", ":"), ensure_ascii=False)
-    # Go writes each of these characters as a six-byte escape.
+    # Go's JSON encoder writes each of these characters as a six-byte escape, which adds five bytes.
     escapes = 5 * sum(map(copy.count, "<>&"))
     own = "".join(f"{key}{value}" for key, value in annotations.items())
     return len(copy.encode()) + escapes + len(own.encode()) > _MAX_CLIENT_SIDE_BYTES
@@ -267,11 +284,12 @@ def _check_cancelled(cancellation: CancellationToken) -> None:
 def _expand_bundle(
     job: ReleaseJob, bundle: Bundle, expander: Expander, published: PublishedReleases | None = None
 ) -> ExpandedRelease | FreshRelease:
-    """Expand a bundle with the job's namespace and cluster capabilities, unless its published files are current."""
+    """Expand a bundle. If the Release is unchanged since it was `published`, return its finished files instead."""
     context = ExpansionContext(
         job.project, job.destination or "default", job.kube_version, job.api_versions, job.cluster
     )
     if published is not None:
+        # Find the Release's source files and downloads without running a tool. `restore` checks whether they changed.
         dependencies = expander.expand(bundle.manifests, replace(context, only_inputs=True))
         without_files = _render_files(job, bundle, replace(dependencies, manifests=()), {})
         if reused := published.restore(job, without_files.release):
@@ -289,6 +307,7 @@ def _collect_result(
     """Wait for a Release's expansion and yield its files. If it fails, add the error to `problems` instead."""
     try:
         expanded = expansion if isinstance(expansion, ExpandedRelease) else expansion.result()
+        # A FreshRelease was copied from the branch, so it already has its files.
         fresh = expanded if isinstance(expanded, FreshRelease) else _render_files(job, bundle, expanded, scopes)
     except NylError as error:
         problems.add(with_repository_url(error, job.source.origin))

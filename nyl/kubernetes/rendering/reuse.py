@@ -1,8 +1,13 @@
-"""Reuse the published files of a Release whose inputs are unchanged, instead of running Helm or Kustomize.
+"""Copy an unchanged Release's files from the published branch, instead of running Helm or Kustomize.
 
-A unit's index has a record of each expanded Release, with one digest of its inputs and its result. To reuse one,
-nyl reads its inputs without running the tools, takes the result from the published tree, and computes the digest again.
-Any difference causes a render. That includes inputs that only a tool's output reveals, such as a chart's nested charts.
+For example, a new CI runner has an empty cache, and would otherwise render every chart after an edit to the README.
+
+1. When a unit publishes, `release_record` creates a record of each Release for the index, `_nyl/index.json`. The record
+   has one digest that covers both the Release's dependencies (values, files, downloads, tool versions) and its result.
+2. The next run reads the dependencies without running the tools. `PublishedReleases.restore` adds the published files
+   as the result, and computes the digest again. If it differs, the Release is rendered.
+
+If a chart generates another chart, step 2 cannot see the second chart's files, so that Release is always rendered.
 """
 
 import re
@@ -28,25 +33,26 @@ from nyl.kubernetes.rendering.jobs import FORMAT, FreshRelease, ReleaseJob, list
 from nyl.kubernetes.rendering.plan import TargetPlan
 
 _METADATA = re.compile(rb"^metadata:\n(?: .*\n|\n)*", re.MULTILINE)
+"""Matches the top-level `metadata:` line and the indented or empty lines after it."""
 
 
 class PublishedTree(Protocol):
-    """A target's tree on its branch."""
+    """A target's directory of manifests on the published branch."""
 
     @property
     def index(self) -> Index | None:
-        """The ownership index, if any. Raises NYL-TREE-INDEX."""
+        """The index, if there is one. Raises NYL-TREE-INDEX."""
 
     def read_many(self, paths: Iterable[str]) -> dict[str, bytes]:
         """Read the files that exist."""
 
 
 class Reuse(Struct, frozen=True):
-    """The tree from which a rendering may take unchanged Releases."""
+    """The published tree from which unchanged Releases may be copied."""
 
     open_tree: Callable[[], PublishedTree | None]
     is_trusted: bool
-    """Whether the unit's receipt vouches for the index. If not, the files must not be published or cached."""
+    """Whether the index must match the digest in the unit's receipt. If not, copies must not be published or cached."""
 
 
 class _Document(Struct, frozen=True):
@@ -70,7 +76,9 @@ class _Record(Struct, frozen=True, rename="camel", omit_defaults=True):
     versions: dict[str, str]
     documents: list[_Document]
     defined_kinds: dict[str, KindScope] = {}
+    """`RenderedRelease.scopes`: whether each kind that the Release's CRDs define is namespaced."""
     used_kinds: dict[str, KindScope | None] = {}
+    """`RenderedRelease.open_kinds`: the scope that each custom kind was rendered with, or None if it was unknown."""
     warnings: list[_Warning] = []
 
     @property
@@ -97,7 +105,10 @@ class PublishedReleases(Struct, frozen=True, dict=True):
         return str(job.address) in self._records
 
     def restore(self, job: ReleaseJob, inputs: RenderedRelease) -> FreshRelease | None:
-        """Add the published files to a Release that has only its `inputs`. Return None if anything has changed."""
+        """Return the Release with its published files, or None if anything has changed.
+
+        `inputs` is the Release as read without running the tools. It lists the dependencies, but has no files.
+        """
         try:
             record = msgspec.convert(self._records[str(job.address)], _Record)
             files, bodies = self._read_files(job, record)
@@ -150,6 +161,7 @@ def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) 
     if not all(versions.values()):
         return None  # A tool printed no recognizable version number.
     by_source = groupby(release.files, lambda path: release.files[path].origin)
+    # Warnings about template values are not stored, because reading the dependencies produces them again.
     warnings = (warning for warning in release.warnings if warning.code is not Code.TEMPLATE_VALUE)
     record = _Record(
         digest=_digest(plan, job, release),
@@ -163,7 +175,10 @@ def release_record(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) 
 
 
 def tool_changes(old: Index, new: Index, changed_paths: Collection[str]) -> list[ToolChange]:
-    """Return the tools that have another major or minor version, and that a Release with changed files uses."""
+    """Return the tool upgrades and downgrades that may explain why files changed between two indexes.
+
+    A tool counts if its major or minor version differs, and a Release that uses it has changed files.
+    """
     found = set[ToolChange]()
     for address in old.releases.keys() & new.releases.keys():
         try:
@@ -192,7 +207,8 @@ def _major_and_minor(version: str) -> list[str]:
 
 
 def _has_changed_files(before: _Record, after: _Record, changed_paths: Collection[str]) -> bool:
-    # A record lacks the Release's directory, but an object's kind, namespace and name identify it in the tree.
+    # A record's paths, such as `service/shop/web.yaml`, omit the Release's directory. They are still unique in the
+    # tree, because they consist of the object's kind, namespace and name.
     endings = tuple(f"/{path}" for path in after.files)
     return before.files != after.files or any(path.endswith(endings) for path in changed_paths)
 
@@ -206,7 +222,7 @@ def _digest(plan: TargetPlan, job: ReleaseJob, release: RenderedRelease) -> str:
 
 
 def _file_facts(content: bytes, source: str) -> FileFacts:
-    """Identify a published object. Only its first fields are parsed, because a definition can have megabytes."""
+    """Identify a published object. Parsing stops after `metadata`, because a CRD can have megabytes."""
     metadata = _METADATA.search(content)
     header = content[: metadata.end()] if metadata else content
     [parsed] = read_manifests(header.decode(), source)

@@ -1,7 +1,17 @@
-"""Read, build, check and write the vendor snapshot.
+"""Read, build, check and write the vendor snapshot: committed copies of the remote content that rendering needs.
 
-`index.json` maps artifact keys to digests, and `files/<digest>` stores the contents. Identical artifacts share a file.
-Of a locked commit, only the directories and files that rendering accesses are vendored.
+Here, an artifact is a download, such as a Helm chart or a directory of another repository. `index.json` maps each
+artifact's key, such as `@chart/https://charts.example.com#web@1.2.3`, to a digest. `files/<digest>` has its content.
+
+Rendering requests every download from an `Artifacts` object. This module has four implementations:
+
+* `Vendored` reads the `Snapshot` during an ordinary rendering.
+* `Recorder` collects the downloads for `nyl vendor`, which then calls `planned_entries` and `write_snapshot`.
+* `Inspection` finds the missing and unused ones for `nyl vendor --check`.
+* `Direct` stores no downloads.
+
+Other Git repositories are read through a `CapturedTree`. It "captures" each directory or file that rendering accesses
+by packing it into a tar archive, which is then an artifact like any other. The rest of the commit is not vendored.
 """
 
 import hashlib
@@ -33,6 +43,7 @@ _ATTRIBUTES = "* -text -diff -filter\n"
 """The snapshot's `.gitattributes`. Newline conversion and LFS filters would invalidate the digests."""
 _IGNORE = "!*\n"
 """The snapshot's `.gitignore`, which overrides the project's ignore patterns."""
+# Git's file modes.
 _SYMLINK = "120000"
 _SUBMODULE = "160000"
 _EXECUTABLE = "100755"
@@ -91,7 +102,7 @@ class Vendored(Struct, frozen=True):
 
     snapshot: Snapshot
     elsewhere: Artifacts | None
-    """None if the vendor mode is `required`."""
+    """The download cache. None if `vendor.mode` is `required`, which forbids downloads."""
 
     def digest(self, key: str) -> str | None:
         """Return the digest from the snapshot or the fallback."""
@@ -121,8 +132,10 @@ class Recorder:
     known: Snapshot
     """The previous snapshot, which is reused unless `is_refreshing` is set."""
     elsewhere: Artifacts
+    """The download cache, for artifacts that the previous snapshot does not provide."""
     is_refreshing: bool = False
     found: dict[str, bytes] = field(default_factory=dict)
+    """The content of each recorded artifact, by key."""
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def digest(self, key: str) -> str | None:
@@ -164,7 +177,7 @@ class Inspection:
 
     snapshot: Snapshot
     elsewhere: Artifacts
-    """An offline fallback for missing artifacts."""
+    """The download cache, used offline. With it, rendering can continue past a missing artifact."""
     used: set[str] = field(default_factory=set)
     missing: set[str] = field(default_factory=set)
     _lock: threading.Lock = field(default_factory=threading.Lock)
@@ -188,14 +201,14 @@ class Inspection:
 
 
 class GitTrees(Protocol):
-    """Provides the trees of locked commits."""
+    """Provides the files of other repositories, at the commits that the project has locked."""
 
     def tree(self, url: str, commit: str, lock: str) -> WholeTree:
-        """Return a commit's tree. `lock` describes the lock in errors. Raises NylError if it is unavailable."""
+        """Return a commit's tree. If it is unavailable, the NylError cites `lock`, such as `ApplicationGroup web`."""
 
 
 class CapturedTrees(Struct, frozen=True):
-    """Reads locked commits from `artifacts`, falling back to `git`."""
+    """A `GitTrees` that reads captured archives from `artifacts`, and uses `git` to create missing ones."""
 
     git: GitTrees
     artifacts: Artifacts
@@ -214,13 +227,13 @@ class VendorChanges(Struct, frozen=True):
 
 
 def encoded(entries: Mapping[str, str]) -> bytes:
-    """Encode the index deterministically."""
+    """Return the content of `index.json`, sorted by key."""
     document = {"version": VERSION, "files": dict(sorted(entries.items()))}
     return (json.dumps(document, indent=2, ensure_ascii=False) + "\n").encode()
 
 
 def decoded(data: bytes, path: str) -> dict[str, str]:
-    """Decode the index. Raises NYL-VENDOR-CORRUPT."""
+    """Parse `index.json` into digests by key. Raises NYL-VENDOR-CORRUPT."""
     try:
         document: Any = json.loads(data)
         version = document["version"]
@@ -235,12 +248,12 @@ def decoded(data: bytes, path: str) -> dict[str, str]:
 
 
 class CapturedTree:
-    """A thread-safe `WholeTree` backed by captured archives."""
+    """A thread-safe view of another repository's commit, read from captured archives. It implements `WholeTree`."""
 
     project_folder = ""
 
     def __init__(self, place: str, commit: str, artifacts: Artifacts, tree: Callable[[], WholeTree]) -> None:
-        """`tree` loads the whole commit and is called only for content missing from `artifacts`."""
+        """`place` is `<url>@<commit>`. `tree` loads the commit from Git, only if `artifacts` lacks an archive."""
         self.name = f"commit {commit[:12]}"
         self._url_and_commit = place
         self._artifacts = artifacts
@@ -283,6 +296,8 @@ class CapturedTree:
     def _lookup(self, path: str) -> tuple[TreeEntry, bytes] | None:
         with self._lock:
             for folder in _parents(path):
+                # Prefer a parent directory's archive, even one that is stored but not yet loaded. That way, it does not
+                # matter whether the file or the directory is accessed first.
                 is_loaded = folder in self._directory_archives
                 if is_loaded or self._artifacts.digest(f"{TREE}{self._url_and_commit}/{folder}") is not None:
                     return self._load_directory(folder).get(path)
@@ -293,6 +308,7 @@ class CapturedTree:
             return self._file_archives[path].get(path)
 
     def _load_directory(self, folder: str) -> _Unpacked:
+        """Return an archive that contains the directory. It may be that of a parent, or of the root ("")."""
         with self._lock:
             for parent, archive in self._directory_archives.items():
                 if not parent or folder == parent or folder.startswith(f"{parent}/"):
@@ -315,11 +331,12 @@ class CapturedTree:
     def _pack_file(self, path: str) -> bytes:
         tree = self._tree()
         entry = tree.entry(path)
+        # An empty archive records that the file does not exist.
         return packed_entries({path: entry} if entry is not None else {}, tree)
 
 
 def packed_entries(entries: Mapping[str, TreeEntry], tree: WholeTree) -> bytes:
-    """Pack tree entries as a reproducible `.tar`."""
+    """Pack tree entries as a reproducible `.tar`, in which a directory member represents a submodule."""
     contents = tree.read_many([path for path, entry in entries.items() if entry.is_regular])
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.PAX_FORMAT) as archive:
@@ -368,6 +385,7 @@ def vendor_changes(old: Mapping[str, str], new: Mapping[str, str]) -> VendorChan
 def write_snapshot(root: Path, folder: str, entries: Mapping[str, str], contents: Mapping[str, bytes]) -> list[str]:
     """Write a snapshot and return the changed paths. `contents` must include every artifact not yet on disk.
 
+    `entries` has the digests and `contents` the bytes, both by key. Identical artifacts share a file.
     New files are written before the index and obsolete ones are removed after it, so a crash leaves a valid snapshot.
     Raises NYL-FILE-INACCESSIBLE, and NYL-PATH-REFUSED for a symlink in the path.
     """
