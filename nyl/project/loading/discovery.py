@@ -59,12 +59,13 @@ class KubernetesRecords(Struct, frozen=True):
     def with_copies(self, originals: Mapping[str, str]) -> "KubernetesRecords":
         """Add a copy of a DeploymentTarget for each preview. `originals` maps previews to their templates' targets."""
         declared = self.target_names()
-        copies = (
-            (kind, _target_copy(document, preview), location)
-            for preview, original in originals.items()
-            for kind, document, location in self.resources
-            if (kind, document["metadata"]["name"]) == ("DeploymentTarget", original) and preview not in declared
-        )
+        copies = []
+        for preview, original in originals.items():
+            if preview in declared:
+                continue
+            for kind, document, location in self.resources:
+                if kind == "DeploymentTarget" and document["metadata"]["name"] == original:
+                    copies.append((kind, _target_copy(document, preview), location))
         return KubernetesRecords((*self.resources, *copies), self.groups, self.releases)
 
     def target_names(self) -> tuple[str, ...]:
@@ -88,19 +89,19 @@ def _target_copy(document: Mapping[str, Any], preview: str) -> Mapping[str, Any]
 
 def kubernetes_records(records: Mapping[str, FileRecord]) -> KubernetesRecords:
     """Collect the Kubernetes resources from parsed files."""
-    static = frozenset(static_kinds())
-    return KubernetesRecords(
-        tuple(
-            (resource.kind, resource.document, Location(file, resource.line))
-            for file, record in records.items()
-            for resource in record.resources
-            if resource.kind in static
-        ),
-        tuple((group, Location(file, group.line)) for file, record in records.items() for group in record.groups),
-        tuple(
-            (release, Location(file, release.line)) for file, record in records.items() for release in record.releases
-        ),
-    )
+    kubernetes_kinds = frozenset(static_kinds())
+    resources: list[tuple[str, Mapping[str, Any], Location]] = []
+    groups: list[tuple[GroupRecord, Location]] = []
+    releases: list[tuple[ReleaseRecord, Location]] = []
+    for file, record in records.items():
+        for resource in record.resources:
+            if resource.kind in kubernetes_kinds:
+                resources.append((resource.kind, resource.document, Location(file, resource.line)))
+        for group in record.groups:
+            groups.append((group, Location(file, group.line)))
+        for release in record.releases:
+            releases.append((release, Location(file, release.line)))
+    return KubernetesRecords(tuple(resources), tuple(groups), tuple(releases))
 
 
 class Project:
@@ -172,7 +173,10 @@ class Project:
         project = copy(self)
         project.environments = {**self.declared, **previews}
         targets = self.template_targets
-        originals = {name: target for name, each in previews.items() if (target := targets.get(each.template or ""))}
+        originals = {}
+        for name, preview in previews.items():
+            if target := targets.get(preview.template or ""):
+                originals[name] = target
         project.kubernetes = self._declared_kubernetes.with_copies(originals)
         return project
 
@@ -284,9 +288,10 @@ class Discovery:
     def project(self, tree: ProjectTree, config: ProjectConfig) -> Project:
         """Return a tree's project. Raises the same errors as `discover`."""
         files = self._files(tree, config)
-        for other, cached in self._known:
-            if (other.identities, other.links, cached.config) == (files.identities, files.links, config):
-                return cached
+        for known_files, known_project in self._known:
+            has_same_files = known_files.identities == files.identities and known_files.links == files.links
+            if has_same_files and known_project.config == config:
+                return known_project
         project = _discover(files, config, self._kinds)
         self._known.append((files, project))
         return project
@@ -299,7 +304,8 @@ class Discovery:
         """Return a tree's valid Environments, ignoring invalid resources. Raises NYL-FILE-INACCESSIBLE."""
         ignored = Problems()
         resources = _Resources(self._files(tree, config).records(self._kinds, ignored))
-        return tuple(_build_resources(resources, ignored)[0].values())
+        environments, _groups, _repositories = _build_resources(resources, ignored)
+        return tuple(environments.values())
 
     def _files(self, tree: ProjectTree, config: ProjectConfig) -> ResourceFiles:
         return ResourceFiles(tree, config, self._cache, self._parsed_files)
@@ -317,7 +323,7 @@ def _discover(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds) -> 
     problems = Problems()
     project = _build_project(files, config, kinds, problems)
     if len(problems):
-        _add_template_problems(project, problems)
+        _add_rendering_problems(project, problems)
     problems.raise_any()
     return project
 
@@ -326,19 +332,19 @@ def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds
     records = files.records(kinds, problems)
     resources = _Resources(records)
     environments, groups, repositories = _build_resources(resources, problems)
-    paths = build_promotion_paths(resources.of("PromotionPath", problems))
-    policies = build_policies(resources.of("Policy", problems))
+    paths = build_promotion_paths(resources.of_kind("PromotionPath", problems))
+    policies = build_policies(resources.of_kind("Policy", problems))
     for error in _mistyped_policies(files):
         problems.add(error)
     units = list(_units(records, files.identities))
-    used_kinds = _kinds(units, kinds, config, problems)
+    used_kinds = _installed_kinds(units, kinds, config, problems)
     if config.unit_defaults:
         from nyl.project.loading.environments import check_defaults
 
         check_defaults(config, kinds, used_kinds, problems)
     supported = [unit for unit in units if (unit.api_version, unit.kind) in used_kinds]
     kubernetes = kubernetes_records(records)
-    templates = build_templates(resources.of("EnvironmentTemplate", files.template_problems))
+    templates = build_templates(resources.of_kind("EnvironmentTemplate", files.template_problems))
     return Project(
         config, environments, groups, repositories, supported, used_kinds, files, kubernetes, paths, policies, templates
     )
@@ -363,14 +369,16 @@ class _Resources:
             for record in file_record.resources
         ]
 
-    def of(self, kind: str, problems: Problems) -> list[tuple[Mapping[str, Any], Location]]:
+    def of_kind(self, kind: str, problems: Problems) -> list[tuple[Mapping[str, Any], Location]]:
         """Return a kind's documents and locations, reporting duplicate names."""
         first: dict[str, tuple[Mapping[str, Any], Location]] = {}
         for resource_kind, name, document, location in self._entries:
             if resource_kind != kind:
                 continue
-            earlier = first.setdefault(name, (document, location))[1]
-            if earlier is not location:
+            if name not in first:
+                first[name] = (document, location)
+            else:
+                _document, earlier = first[name]
                 problems.add(
                     NylError(
                         Code.NAME_TAKEN,
@@ -385,9 +393,9 @@ class _Resources:
 def _build_resources(
     resources: _Resources, problems: Problems
 ) -> tuple[dict[str, Environment], dict[str, EnvironmentGroup], dict[str, GitRepository]]:
-    repositories = build_repositories(resources.of("GitRepository", problems), problems)
-    groups = build_groups(resources.of("EnvironmentGroup", problems))
-    environments = build_environments(resources.of("Environment", problems), groups, repositories, problems)
+    repositories = build_repositories(resources.of_kind("GitRepository", problems), problems)
+    groups = build_groups(resources.of_kind("EnvironmentGroup", problems))
+    environments = build_environments(resources.of_kind("Environment", problems), groups, repositories, problems)
     return environments, groups, repositories
 
 
@@ -408,9 +416,10 @@ def _units(records: Mapping[str, FileRecord], identities: Mapping[str, str]) -> 
             )
 
 
-def _kinds(
+def _installed_kinds(
     units: Iterable[UnitDocument], kinds: UnitKinds, config: ProjectConfig, problems: Problems
 ) -> dict[tuple[str, str], RenderedKind]:
+    """Look up the driver for each API version and kind in use. Report every unit that has no driver."""
     installed: dict[tuple[str, str], RenderedKind] = {}
     unknown: set[tuple[str, str]] = set()
     for unit in units:
@@ -426,8 +435,8 @@ def _kinds(
     return installed
 
 
-def _add_template_problems(project: Project, problems: Problems) -> None:
-    """Render an invalid project anyway, so that template errors are reported with the others."""
+def _add_rendering_problems(project: Project, problems: Problems) -> None:
+    """Render an invalid project anyway, so that the errors in its units' specs are reported with the others."""
     for environment in project.environments.values():
         try:
             project.render(environment)

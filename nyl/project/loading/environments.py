@@ -38,13 +38,15 @@ from nyl.project.resources import (
 )
 from nyl.project.units import UnitKind, UnitKinds
 
-_COORDINATION = ("lease", "runs", "signals", "evidence")
-"""The refs and ref directories under `<prefix>/<environment>`."""
-_DOCUMENTS = frozenset({"desired", "observed", "state.yaml"})
-"""The entries under `state.path`."""
+_COORDINATION_REFS = ("lease", "runs", "signals", "evidence")
+"""The refs and ref directories that coordinate an environment's runs, as in `refs/nyl/dev/lease`."""
+_STATE_ENTRIES = frozenset({"desired", "observed", "state.yaml"})
+"""The files and directories that nyl writes in an environment's `state.path`."""
 _VALUES = "values"
 
 _Document = Mapping[str, Any]
+_Origins = dict[str, EnvironmentGroup]
+"""The group that first set each default, by a field path such as `values.region`."""
 
 
 class _Conflict(Struct, frozen=True):
@@ -155,7 +157,7 @@ def merged_spec(
     Conflicting defaults are reported as NYL-GROUP-CONFLICT, even if the Environment overrides them.
     """
     defaults: dict[str, Any] = {}
-    origins: dict[str, EnvironmentGroup] = {}
+    origins: _Origins = {}
     for group in sorted(groups, key=lambda group: group.name):
         if all(labels.get(key) == value for key, value in group.match_labels.items()):
             for conflict in _add_defaults(defaults, group, origins):
@@ -188,7 +190,8 @@ def check_state_collisions(environments: Iterable[Environment], problems: Proble
         key=lambda name: (name.repository, name.parts, name.is_state),
     )
     for first, second in pairwise(names):
-        if first.repository != second.repository or second.parts[: len(first.parts)] != first.parts:
+        is_equal_or_nested = second.parts[: len(first.parts)] == first.parts
+        if first.repository != second.repository or not is_equal_or_nested:
             continue
         if first.parts == second.parts and first.is_state and second.is_state:
             continue
@@ -248,16 +251,16 @@ def check_defaults(
     `used` contains the API version and kind of each unit in the project.
     """
     for name, fields in config.unit_defaults.items():
-        matches = _find(name, kinds, used)
+        matches = _kinds_named(name, kinds, used)
         if not matches:
             known = [kind for group in kinds.groups() for kind in kinds.names(group)]
             message = f"unknown unit kind `{name}` in [units.{name}]"
-            problems.add(_problem(config, name, message, suggest(name, known, "kind")))
+            problems.add(_config_error(config, name, message, suggest(name, known, "kind")))
             continue
         properties = {key for kind in matches for key in spec_schema(kind)["properties"]}
         for field in sorted(set(fields) - properties):
             message = f"unknown field `{field}` in [units.{name}]"
-            problems.add(_problem(config, f"{name}.{field}", message, suggest(field, properties, "field")))
+            problems.add(_config_error(config, f"{name}.{field}", message, suggest(field, properties, "field")))
 
 
 def _environment(
@@ -271,7 +274,7 @@ def _environment(
     admission = spec.get("admission", {})
     protected = spec.get("protectedRefs")
     if "revision" in source:
-        _ref(source["revision"], "source.revision", location)
+        _checked_ref(source["revision"], "source.revision", location)
     if source.get("commit") and not source.get("revision"):
         message = f"{location}: Environment {name} sets `spec.source.commit` without `spec.source.revision`."
         raise NylError(
@@ -291,11 +294,11 @@ def _environment(
         drift_repair=DriftRepair(spec.get("driftRepair", "converge")),
         admission=Admission(tuple(admission.get("passthrough", ("*",))), tuple(admission.get("secrets", ("*",)))),
         location=location,
-        document=_template_document(name, labels, spec),
+        document=_jinja_document(name, labels, spec),
     )
 
 
-def _ref(name: str, field: str, location: Location) -> str:
+def _checked_ref(name: str, field: str, location: Location) -> str:
     from nyl.git.refs import check_ref_name, full_ref
 
     try:
@@ -311,23 +314,25 @@ def _state(
     prefix = state.get("coordinationRefPrefix", default.coordination_prefix)
     return StateLocation(
         repository=resolve_repository(state, repositories, location),
-        desired_ref=_ref(state.get("desiredRef", default.desired_ref), "state.desiredRef", location),
-        observed_ref=_ref(state.get("observedRef", default.observed_ref), "state.observedRef", location),
+        desired_ref=_checked_ref(state.get("desiredRef", default.desired_ref), "state.desiredRef", location),
+        observed_ref=_checked_ref(state.get("observedRef", default.observed_ref), "state.observedRef", location),
         path=_state_path(state.get("path", ""), location),
-        coordination_prefix=_ref(prefix.rstrip("/"), "state.coordinationRefPrefix", location),
+        coordination_prefix=_checked_ref(prefix.rstrip("/"), "state.coordinationRefPrefix", location),
     )
 
 
 def _state_path(path: str, location: Location) -> str:
     parts = [part for part in path.split("/") if part not in ("", ".")]
-    if path.startswith("/") or ".." in parts or "\0" in path or ".git" in (part.lower() for part in parts):
+    leaves_tree = path.startswith("/") or ".." in parts
+    enters_git_directory = ".git" in map(str.lower, parts)
+    if leaves_tree or enters_git_directory or "\0" in path:
         message = f"{location}: `spec.state.path` must be a relative path without `..` or `.git`, not {path!r}."
         raise NylError(Code.PATH_REFUSED, message, "use a directory name such as `dev`", location=location)
     return "/".join(parts)
 
 
-def _template_document(name: str, labels: Mapping[str, str], spec: Mapping[str, Any]) -> _Document:
-    """Return the merged resource for templates, without repository URLs."""
+def _jinja_document(name: str, labels: Mapping[str, str], spec: Mapping[str, Any]) -> _Document:
+    """Return the `environment` variable of Jinja templates: the merged resource, without repository URLs."""
     visible = dict(spec)
     if "state" in visible:
         visible["state"] = {key: value for key, value in visible["state"].items() if key != "repository"}
@@ -339,9 +344,7 @@ def _template_document(name: str, labels: Mapping[str, str], spec: Mapping[str, 
     }
 
 
-def _add_defaults(
-    defaults: dict[str, Any], group: EnvironmentGroup, origins: dict[str, EnvironmentGroup]
-) -> list[_Conflict]:
+def _add_defaults(defaults: dict[str, Any], group: EnvironmentGroup, origins: _Origins) -> list[_Conflict]:
     conflicts: list[_Conflict] = []
     for field, value in group.defaults.items():
         if field == _VALUES:
@@ -359,7 +362,7 @@ def _add_values(
     values: Mapping[str, Any],
     path: tuple[str, ...],
     group: EnvironmentGroup,
-    origins: dict[str, EnvironmentGroup],
+    origins: _Origins,
 ) -> list[_Conflict]:
     conflicts: list[_Conflict] = []
     for key, value in values.items():
@@ -380,9 +383,7 @@ def _copy_mappings(value: Any) -> Any:
     return {key: _copy_mappings(item) for key, item in value.items()} if isinstance(value, dict) else value
 
 
-def _record_origin(
-    value: Any, path: tuple[str, ...], group: EnvironmentGroup, origins: dict[str, EnvironmentGroup]
-) -> None:
+def _record_origin(value: Any, path: tuple[str, ...], group: EnvironmentGroup, origins: _Origins) -> None:
     origins.setdefault(".".join(path), group)
     if isinstance(value, dict):
         for key, child in value.items():
@@ -422,7 +423,7 @@ def _check_state_paths(environments: Iterable[Environment], problems: Problems) 
     for (_, ref), sharing in by_ref.items():
         for first in sharing:
             for second in sharing:
-                if first is not second and _overlap(first.state.path, second.state.path):
+                if first is not second and _is_in_state_at(first.state.path, second.state.path):
                     one, other = sorted((first, second), key=lambda environment: environment.name)
                     message = f"the state directories of Environments {one.name} ({one.location}) and {other.name}"
                     fix = "set a separate `spec.state.path` for each environment"
@@ -433,11 +434,14 @@ def _check_state_paths(environments: Iterable[Environment], problems: Problems) 
         problems.add(problem)
 
 
-def _overlap(outer: str, inner: str) -> bool:
-    """Return whether `inner` equals `outer` or is inside its state documents."""
+def _is_in_state_at(outer: str, inner: str) -> bool:
+    """Return whether the state at `outer` occupies the path `inner`.
+
+    The state at `dev` occupies `dev` and `dev/desired`, but not `dev/eu`.
+    """
     outer_parts, inner_parts = ([part for part in path.split("/") if part] for path in (outer, inner))
     rest = inner_parts[len(outer_parts) :]
-    return inner_parts[: len(outer_parts)] == outer_parts and (not rest or rest[0] in _DOCUMENTS)
+    return inner_parts[: len(outer_parts)] == outer_parts and (not rest or rest[0] in _STATE_ENTRIES)
 
 
 def _collision_error(environment: Environment, message: str, fix: str) -> NylError:
@@ -455,17 +459,18 @@ def _ref_names(environment: Environment) -> Iterator[_RefName]:
     repository = state.repository.url if state.repository else ""
     for ref in dict.fromkeys((state.desired_ref, state.observed_ref)):
         yield _RefName(repository, tuple(ref.split("/")), True, environment)
-    for name in _COORDINATION:
+    for name in _COORDINATION_REFS:
         parts = (*state.coordination_prefix.split("/"), environment.name, name)
         yield _RefName(repository, parts, False, environment)
 
 
-def _find(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:
+def _kinds_named(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:
+    """Find a kind in the built-in API group and those that its units use. Failing that, search all installed groups."""
     groups = [UNITS, *(group for group, kind in used if kind == name and group != UNITS)]
     matches = [kind for group in groups if (kind := kinds.find(group, name)) is not None]
     return matches or [kind for group in sorted(kinds.groups()) if (kind := kinds.find(group, name)) is not None]
 
 
-def _problem(config: ProjectConfig, key: str, message: str, fix: str) -> NylError:
+def _config_error(config: ProjectConfig, key: str, message: str, fix: str) -> NylError:
     location = Location(config.file, config.lines.get(key, 0))
     return NylError(Code.CONFIG_INVALID, f"{location}: {message}.", fix, location=location)

@@ -35,7 +35,7 @@ class ResourceFiles:
         """The project directory, relative to the repository root; '' is the root."""
         self._tree = tree
         self._parsed_files = {} if parsed_files is None else parsed_files
-        self._groups = BUILT_IN_GROUPS
+        self._api_groups = BUILT_IN_GROUPS
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
         self.identities = {path: files[path] for path in sorted(files) if not path.startswith(excluded)}
@@ -46,41 +46,49 @@ class ResourceFiles:
         """The project's submodules and symlinks, by path."""
         self.template_problems = Problems()
         """The errors in the EnvironmentTemplates of the files that were parsed."""
-        self._parsed: Mapping[str, FileRecord] = {}
-        self._unreadable: dict[bool, tuple[Unreadable, ...]] = {}
+        self._loaded_records: Mapping[str, FileRecord] = {}
+        self._unreadable: dict[bool, tuple[Unreadable, ...]] = {}  # by the argument `foreign`
 
     def records(self, kinds: UnitKinds, problems: Problems) -> dict[str, FileRecord]:
         """Return each file's record, by path. Drivers are looked up only if a file has an unknown API version."""
-        records = self._records(self.identities, problems)
-        foreign = {version for record in records.values() for version in record.foreign}
-        installed = kinds.groups() & foreign if foreign else frozenset()
-        if installed:
-            self._groups = BUILT_IN_GROUPS | installed
-            reparse = {path for path, record in records.items() if not installed.isdisjoint(record.foreign)}
-            records.update(self._records({path: self.identities[path] for path in reparse}, Problems()))
-        self._parsed = records
+        records = self._load_records(self.identities, problems)
+        foreign_versions = {version for record in records.values() for version in record.foreign}
+        driver_groups = (kinds.groups() & foreign_versions) if foreign_versions else frozenset()
+        if driver_groups:
+            self._api_groups = BUILT_IN_GROUPS | driver_groups
+            paths = {path for path, record in records.items() if not driver_groups.isdisjoint(record.foreign)}
+            records.update(self._load_records({path: self.identities[path] for path in paths}, Problems()))
+        self._loaded_records = records
         return records
 
     def unreadable(self, foreign: bool) -> tuple[Unreadable, ...]:
         """See `Project.unreadable`."""
         if foreign not in self._unreadable:
-            pointers = {path: UnreadableCause.LFS for path, record in self._parsed.items() if POINTER in record.foreign}
-            opaque = [Unreadable.at_path(cause, path) for path, cause in sorted((pointers | self.links).items())]
-            files = sorted(path for path, record in self._parsed.items() if foreign or record.has_mistyped)
-            documents = (
-                document for document in self._skipped(files) if foreign or document.cause is UnreadableCause.ENVELOPE
-            )
-            self._unreadable[foreign] = (*documents, *opaque)
+            self._unreadable[foreign] = (*self._unreadable_documents(foreign), *self._unreadable_paths())
         return self._unreadable[foreign]
 
-    def _skipped(self, files: Sequence[str]) -> Iterator[Unreadable]:
+    def _unreadable_documents(self, foreign: bool) -> Iterable[Unreadable]:
+        if foreign:
+            return self._skipped_documents(sorted(self._loaded_records))
+        files = sorted(path for path, record in self._loaded_records.items() if record.has_mistyped)
+        mistyped = UnreadableCause.ENVELOPE
+        return (document for document in self._skipped_documents(files) if document.cause is mistyped)
+
+    def _unreadable_paths(self) -> list[Unreadable]:
+        in_lfs = {
+            path: UnreadableCause.LFS for path, record in self._loaded_records.items() if POINTER in record.foreign
+        }
+        return [Unreadable.at_path(cause, path) for path, cause in sorted((in_lfs | self.links).items())]
+
+    def _skipped_documents(self, files: Sequence[str]) -> Iterator[Unreadable]:
         if not files:
             return
         from nyl.project.parsing.envelope_scan import skipped_documents
 
         for path, data in self._tree.read_many(files).items():
-            if self._parsed[path].has_mistyped or b"kind" in data.lower():
-                yield from skipped_documents(data, path, self._groups)
+            may_declare_resource = self._loaded_records[path].has_mistyped or b"kind" in data.lower()
+            if may_declare_resource:
+                yield from skipped_documents(data, path, self._api_groups)
 
     def spec_texts(self, documents: Sequence[UnitDocument]) -> list[str]:
         """Return each document's spec text, in order."""
@@ -91,7 +99,7 @@ class ResourceFiles:
         """Return the line of a JSON pointer into the resource at `location`."""
         from nyl.project.parsing.values import DocumentLines
 
-        document = self._document(location)
+        document = self._document_at(location)
         return DocumentLines(document.text, document.line).line_of(pointer)
 
     def release_line(self, location: Location, pointer: str) -> int:
@@ -99,14 +107,14 @@ class ResourceFiles:
         from nyl.project.parsing.release_texts import literal_part
         from nyl.project.parsing.values import DocumentLines
 
-        document = self._document(location)
+        document = self._document_at(location)
         return DocumentLines(literal_part(document, location.file), document.line).line_of(pointer)
 
     def resource_value(self, location: Location) -> Mapping[str, Any]:
         """Parse the resource at `location`."""
         from nyl.project.parsing.values import parse_text
 
-        document = self._document(location)
+        document = self._document_at(location)
         return parse_text(document.text, location.file, document.line)
 
     def text(self, file: str) -> str:
@@ -115,20 +123,21 @@ class ResourceFiles:
 
         return decode(self._tree.read_many([file])[file], file)
 
-    def _document(self, location: Location) -> "RawDocument":
+    def _document_at(self, location: Location) -> "RawDocument":
         from nyl.project.parsing.envelopes import split_documents
 
         return next(
             document for document in split_documents(self.text(location.file)) if document.first_line() == location.line
         )
 
-    def _records(self, identities: Mapping[str, str], problems: Problems) -> dict[str, FileRecord]:
-        version = f"{__version__}/{FORMAT}/{_digest(self._groups)}"
+    def _load_records(self, identities: Mapping[str, str], problems: Problems) -> dict[str, FileRecord]:
+        """Return the files' records from the disk cache, and parse the files that it lacks."""
+        version = f"{__version__}/{FORMAT}/{_digest(self._api_groups)}"
         table = CacheTable[FileRecord](self.cache, "documents", version, FileRecord)
         cached = table.get_many(identities.values())
         records = {path: cached[identity] for path, identity in identities.items() if identity in cached}
         missing = [path for path in identities if path not in records]
-        fresh: dict[str, FileRecord] = {}
+        to_cache: dict[str, FileRecord] = {}
         for path, parsed in self._parse(missing).items():
             records[path] = parsed.record
             for problem in parsed.problems:
@@ -136,17 +145,17 @@ class ResourceFiles:
             for problem in parsed.template_problems:
                 self.template_problems.add(problem)
             if not (parsed.problems or parsed.template_problems):
-                fresh[identities[path]] = parsed.record
-        table.put_many(fresh)
+                to_cache[identities[path]] = parsed.record
+        table.put_many(to_cache)
         return records
 
     def _parse(self, paths: Iterable[str]) -> dict[str, "ParsedFile"]:
-        keys = {path: (path, self.identities[path], self._groups) for path in paths}
+        keys = {path: (path, self.identities[path], self._api_groups) for path in paths}
         if missing := [path for path, key in keys.items() if key not in self._parsed_files]:
             from nyl.project.parsing.documents import parse_file
 
             for path, data in self._tree.read_many(missing).items():
-                self._parsed_files[keys[path]] = parse_file(data, path, self._groups)
+                self._parsed_files[keys[path]] = parse_file(data, path, self._api_groups)
         return {path: self._parsed_files[key] for path, key in keys.items()}
 
 

@@ -45,13 +45,14 @@ from nyl.project.resources import (
     UnitRecord,
 )
 
-_OPTIONS = ("paths", "record", "changeGate", "coverage", "verifyArtifacts", "maxAttestationAge")
-_RESERVED = {
-    "PromotionPath": ("/spec", (*_OPTIONS, "attestations", "from/target", "to/target")),
-    "Environment": ("/spec/source/fromPromotion", _OPTIONS),
-    "EnvironmentGroup": ("/spec/defaults/source/fromPromotion", _OPTIONS),
+_RESERVED_OPTIONS = ("paths", "record", "changeGate", "coverage", "verifyArtifacts", "maxAttestationAge")
+_RESERVED_FIELDS = {
+    "PromotionPath": ("/spec", (*_RESERVED_OPTIONS, "attestations", "from/target", "to/target")),
+    "Environment": ("/spec/source/fromPromotion", _RESERVED_OPTIONS),
+    "EnvironmentGroup": ("/spec/defaults/source/fromPromotion", _RESERVED_OPTIONS),
 }
-_FIXES = {
+"""The promotion fields that are reserved for later versions. Each kind has a JSON pointer and the fields under it."""
+_RESERVED_FIXES = {
     "attestations": "declare attestations on the source Environment or its units, and set `evidence: attested`",
     "from/target": "write `from: {environment: NAME}`",
     "to/target": "write `to: {environment: NAME}`",
@@ -59,7 +60,8 @@ _FIXES = {
 
 _WIDE_ENCODINGS = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
 _API_VERSION = re.compile(rb"""\n[ {"']*+apiVersion["']?\s*:\s*["']?([\w.-]+/[\w.-]+|[\w.-]*nyl\b)""")
-_MENTIONS = (b"gitops.nyl/v1", b"k8s.nyl/v1")
+_BUILT_IN_SUFFIXES = (b"gitops.nyl/v1", b"k8s.nyl/v1")
+"""Every built-in API group ends in one of these."""
 
 
 class ParsedFile(Struct, frozen=True):
@@ -74,9 +76,9 @@ class ParsedFile(Struct, frozen=True):
 
 def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
     """Parse a file's resources in the given API groups. A file that mentions none need not be valid YAML."""
-    if is_pointer(data):
+    if is_pointer(data):  # The content is in Git LFS. The marker `POINTER` records that it could not be read.
         return ParsedFile(FileRecord(foreign=(POINTER,)), {}, ())
-    if not _mentions(data, groups):
+    if not _mentions_api_group(data, groups):
         return ParsedFile(FileRecord(foreign=_foreign_versions(data), has_mistyped=has_mistyped(data, groups)), {}, ())
     try:
         text = decode(data, file)
@@ -88,9 +90,9 @@ def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
     return parser.result(has_mistyped(data, groups))
 
 
-def _mentions(data: bytes, groups: frozenset[str]) -> bool:
-    plain = data.replace(b"\\/", b"/")
-    markers = (*_MENTIONS, *(group.encode() for group in groups - BUILT_IN_GROUPS))
+def _mentions_api_group(data: bytes, groups: frozenset[str]) -> bool:
+    plain = data.replace(b"\\/", b"/")  # JSON may escape slashes
+    markers = (*_BUILT_IN_SUFFIXES, *(group.encode() for group in groups - BUILT_IN_GROUPS))
     if any(marker in plain for marker in markers):
         return True
     if b"\0" not in data:
@@ -124,7 +126,7 @@ class _FileParser:
         if api_version not in self._groups:
             self._foreign.add(api_version)
             return
-        known = len(self._problems)
+        first_new = len(self._problems)
         try:
             if api_version == RESOURCES:
                 self._parse_resource(document, api_version, resource_kinds())
@@ -136,9 +138,10 @@ class _FileParser:
                 self._parse_unit(document)
         except NylError as error:
             self._problems.append(error)
-        if self._problems[known:] and api_version == RESOURCES and self._kind(document) == "EnvironmentTemplate":
-            self._template_problems += self._problems[known:]
-            del self._problems[known:]
+        new_problems = self._problems[first_new:]
+        if new_problems and api_version == RESOURCES and self._kind(document) == "EnvironmentTemplate":
+            self._template_problems += new_problems
+            del self._problems[first_new:]
 
     def result(self, mistyped: bool) -> ParsedFile:
         record = FileRecord(
@@ -154,7 +157,7 @@ class _FileParser:
     def _parse_kubernetes(self, document: RawDocument) -> None:
         kind = self._kind(document)
         if kind == "ApplicationGroup":
-            self._parse_group(document)
+            self._parse_application_group(document)
         elif kind == "Release":
             self._parse_release(document)
         else:
@@ -171,7 +174,7 @@ class _FileParser:
 
     def _kind(self, document: RawDocument) -> str | None:
         """Return the literal kind. Flow mappings are parsed, because a text search could match a nested `kind`."""
-        if document.is_flow:
+        if document.is_flow:  # In a flow mapping, such as JSON, a text search could match a nested `kind`.
             try:
                 kind = parse_text(document.text, self._file, document.line).get("kind")
             except NylError:
@@ -197,7 +200,7 @@ class _FileParser:
         elif self._validate(value, document.text, document, resource_schema(kind)):
             self._resources.append(ResourceRecord(kind, value, document.first_line()))
 
-    def _parse_group(self, document: RawDocument) -> None:
+    def _parse_application_group(self, document: RawDocument) -> None:
         parts, envelope = self._split(document)
         if self._validate(envelope, parts.envelope, document, literal_schema("ApplicationGroup")):
             metadata = envelope["metadata"]
@@ -222,10 +225,10 @@ class _FileParser:
     def _split(self, document: RawDocument) -> tuple[UnitText, Mapping[str, Any]]:
         """Split a document with a templated spec, and parse its envelope."""
         if document.is_flow:
-            parse_text(document.text, self._file, document.line)
+            parse_text(document.text, self._file, document.line)  # reports invalid YAML before `split_unit` parses it
         parts = split_unit(document, self._file)
         envelope = parse_text(parts.envelope, self._file, document.line)
-        if document.is_flow:
+        if document.is_flow:  # `split_unit` has left `spec: null`
             envelope = {key: value for key, value in envelope.items() if key != "spec"}
         return parts, envelope
 
@@ -265,12 +268,12 @@ class _FileParser:
 
 def _reserved_field_errors(document: Mapping[str, Any], subject: ValidatedResource) -> Iterator[NylError]:
     """Yield NYL-PROMOTE-UNSUPPORTED for each reserved field. The document may be otherwise invalid."""
-    parent, fields = _RESERVED.get(document["kind"], ("", ()))
+    parent, fields = _RESERVED_FIELDS.get(document["kind"], ("", ()))
     for field in fields:
         pointer = f"{parent}/{field}"
         try:
             get(document, pointer)
         except KeyError:
             continue
-        fix = _FIXES.get(field, "remove the field")
+        fix = _RESERVED_FIXES.get(field, "remove the field")
         yield resource_error(subject, pointer, "is reserved and not supported.", fix, Code.PROMOTE_UNSUPPORTED)

@@ -24,21 +24,22 @@ _BLOCK_SCALAR = re.compile(r"^([ -]*+).*: +[|>][-+\d]* *$")
 _ROOT_VERSION = re.compile(r"^apiVersion:", re.MULTILINE)
 _FIELD = r"""(?<![\w./-])(?:%s)["']?[ \t]*[:=]\s*["']?([\w./-]++(?!["']?:)|\{\{)"""
 _MOVED_FROM_LIST = re.compile(r"""movedFrom["']?[ \t]*:\s*+(\[[^\]]*+|(?>(?:-[ \t].*+\s*+)+))""", re.IGNORECASE)
-_LAYOUT = "start each resource with `---`, then write `apiVersion`, `kind` and `metadata` as top-level keys"
+_LAYOUT_FIX = "start each resource with `---`, then write `apiVersion`, `kind` and `metadata` as top-level keys"
 
 _SOPS = re.compile(rb"""(?:\bapiVersion|\bkind|\A\{\s*"data)["']?:\s*["']?ENC\[""")
-_STRUCTURE = re.compile(r"""[\w"'}\]] *:(?:\s|["'{\[\d])|^\s*(?:- |[\[{]|null\b|~)""", re.MULTILINE)
+_YAML_STRUCTURE = re.compile(r"""[\w"'}\]] *:(?:\s|["'{\[\d])|^\s*(?:- |[\[{]|null\b|~)""", re.MULTILINE)
+"""Matches any sign of YAML or JSON: a key with its colon, a list item, an opening bracket or a null."""
 _POINTER_SIZE = re.compile(rb"^size (\d+)$", re.MULTILINE)
 
 
 def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterator[Unreadable]:
     """Yield the documents that have an envelope but are not resources of the given API groups."""
-    for document in _skipped(data, groups):
-        versions, kinds = _envelope(document)
+    for document in _unrecognized_documents(data, groups):
+        versions, kinds = _versions_and_kinds(document)
         if _is_mistyped(document):
             kinds = tuple(kind for kind in kinds if kind.lower() in _built_in_kinds())
             cause = UnreadableCause.ENVELOPE
-            (problem, fix) = _diagnose(document)
+            problem, fix = _diagnose(document)
         elif not kinds:
             continue
         elif _is_well_formed(document):
@@ -47,16 +48,17 @@ def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterato
             fix = "install the driver's package, or correct `apiVersion`"
         else:
             cause = UnreadableCause.DRIVER
-            (problem, fix) = _diagnose(document)
+            problem, fix = _diagnose(document)
         location = Location(file, document.first_line())
-        yield Unreadable(cause, location, problem, fix, versions, kinds, *_names_and_labels(document))
+        names, labels = _names_and_labels(document)
+        yield Unreadable(cause, location, problem, fix, versions, kinds, names, labels)
 
 
 def has_mistyped(data: bytes, groups: frozenset[str]) -> bool:
     """Return whether a file has a document with a mistyped nyl envelope. Most files need no scan."""
-    if not any(hint.search(data) for hint in _hints()):
+    if not any(hint.search(data) for hint in _mistyped_hints()):
         return False
-    return any(_is_mistyped(document) for document in _skipped(data, groups))
+    return any(_is_mistyped(document) for document in _unrecognized_documents(data, groups))
 
 
 def encoding_problem(data: bytes) -> str | None:
@@ -67,7 +69,7 @@ def encoding_problem(data: bytes) -> str | None:
         return problem.reason
     if _SOPS.search(data):
         return "it is encrypted with SOPS"
-    if any(not _STRUCTURE.search(document.text) for document in split_documents(decode(data, ""))):
+    if any(not _YAML_STRUCTURE.search(document.text) for document in split_documents(decode(data, ""))):
         return "it is not a YAML or JSON mapping"
     return None
 
@@ -76,9 +78,11 @@ def syntax_problem(data: bytes, before: bytes) -> str | None:
     """Return why a text file no longer parses, or None. `before` is a version whose declarations were readable."""
     unchanged = {document.text.strip() for document in split_documents(decode(before, ""))}
     for document in split_documents(decode(data, "")):
-        # Discovery has validated nyl's own documents, which may be templates.
-        is_known = document.text.strip() in unchanged or is_reserved(document.api_version() or "")
-        if not (is_known or _parses(document)):
+        if document.text.strip() in unchanged:
+            continue
+        if is_reserved(document.api_version() or ""):
+            continue
+        if not _parses(document):
             return f"the document on line {document.first_line()} is not valid YAML"
     return None
 
@@ -89,12 +93,14 @@ def content_size(data: bytes) -> int:
     return int(size[1]) if size else len(data)
 
 
-def _skipped(data: bytes, groups: frozenset[str]) -> Iterator[RawDocument]:
+def _unrecognized_documents(data: bytes, groups: frozenset[str]) -> Iterator[RawDocument]:
+    """Yield the documents that discovery takes no resource from, without their comments and block scalars."""
     text = data.decode("utf-8-sig", errors="replace").replace("\r\n", "\n").replace("\\/", "/")
     for document in split_documents(text):
         version = document.api_version()
-        if version not in groups or version == COMPONENTS or (version == BUNDLES and _lacks_kind(document)):
-            yield RawDocument("\n".join(_structure(document.text)), document.line, document.index)
+        is_ignored = version == COMPONENTS or (version == BUNDLES and _lacks_kind(document))
+        if version not in groups or is_ignored:
+            yield RawDocument("\n".join(_lines_without_free_text(document.text)), document.line, document.index)
 
 
 def _lacks_kind(document: RawDocument) -> bool:
@@ -102,7 +108,7 @@ def _lacks_kind(document: RawDocument) -> bool:
     return document.kind() is None and not re.search(r"\bkind\W*\{[{%]", document.text)
 
 
-def _structure(text: str) -> Iterator[str]:
+def _lines_without_free_text(text: str) -> Iterator[str]:
     """Yield the lines with comments and block scalars blanked, since those may quote declarations."""
     scalar_indent = None
     for line in _COMMENT.sub("", text).split("\n"):
@@ -114,11 +120,11 @@ def _structure(text: str) -> Iterator[str]:
         yield line
 
 
-def _envelope(document: RawDocument) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the document's candidate API versions and kinds."""
+def _versions_and_kinds(document: RawDocument) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the `apiVersion` and `kind`. In a malformed document, collect all, including keys like `api_version`."""
     if _is_well_formed(document):
         return (document.api_version() or "",), (document.kind() or "",)
-    return _values(document, r"api[ _-]?v\w*"), _values(document, "kind")
+    return _field_values(document, r"api[ _-]?v\w*"), _field_values(document, "kind")
 
 
 def _is_well_formed(document: RawDocument) -> bool:
@@ -127,18 +133,20 @@ def _is_well_formed(document: RawDocument) -> bool:
     return has_envelope and len(_ROOT_VERSION.findall(document.text)) <= 1
 
 
-def _values(document: RawDocument, key: str) -> tuple[str, ...]:
+def _field_values(document: RawDocument, key: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(re.findall(_FIELD % key, document.text, re.IGNORECASE)))
 
 
 def _is_mistyped(document: RawDocument) -> bool:
     if document.api_version() == COMPONENTS:
         return False
-    versions, kinds = _envelope(document)
+    versions, kinds = _versions_and_kinds(document)
     has_metadata = "metadata" in document.text.lower()
     if any(map(_resembles_nyl, versions)):
         return has_metadata or document.api_version() is not None
-    return has_metadata and not any(map(has_group, versions)) and bool(kinds) and kinds[0].lower() in _built_in_kinds()
+    if not has_metadata or not kinds or any(map(has_group, versions)):
+        return False
+    return kinds[0].lower() in _built_in_kinds()
 
 
 @cache
@@ -157,20 +165,21 @@ def _diagnose(document: RawDocument) -> tuple[str, str]:
     """Return the problem and its fix."""
     version = document.api_version()
     if version is None:
-        return "the document has no valid top-level `apiVersion`", _LAYOUT
+        return "the document has no valid top-level `apiVersion`", _LAYOUT_FIX
     if document.kind() is None:
-        return "the document has no valid top-level `kind`", _LAYOUT
+        return "the document has no valid top-level `kind`", _LAYOUT_FIX
     if not _is_well_formed(document):
-        return "the document contains several resources", _LAYOUT
+        return "the document contains several resources", _LAYOUT_FIX
     return f"`apiVersion: {version}` is unknown", unknown_group_fix(document.kind() or "", version)
 
 
 def _names_and_labels(document: RawDocument) -> tuple[tuple[str, ...], Mapping[str, str] | None]:
     listed = (name for items in _MOVED_FROM_LIST.findall(document.text) for name in re.findall(r"\w[\w-]*", items))
     metadata = _metadata(document)
-    previous = (*_values(document, "movedFrom"), *listed)
+    previous = (*_field_values(document, "movedFrom"), *listed)
     if "name" not in metadata:
-        return (*(name for name in _values(document, "name") if name != "{{"), *previous), None
+        possible = [name for name in _field_values(document, "name") if name != "{{"]
+        return (*possible, *previous), None
     labels = metadata.get("labels", {})
     return (str(metadata["name"]), *previous), labels if isinstance(labels, Mapping) else None
 
@@ -185,16 +194,21 @@ def _metadata(document: RawDocument) -> Mapping[str, Any]:
 
 
 @cache
-def _hints() -> tuple[re.Pattern[bytes], ...]:
-    """Return prefilter patterns. Each starts with a literal, which keeps the search fast in large files."""
+def _mistyped_hints() -> tuple[re.Pattern[bytes], ...]:
+    """Return patterns for the word `nyl` and for a built-in kind. Most files match neither, and need no scan.
+
+    Each starts with a literal, which keeps the search fast in large files. `ind` is the end of `kind` or `Kind`.
+    """
     return re.compile(rb"nyl\b"), re.compile(rb"ind\W{1,6}(?i:%b)\b" % "|".join(_built_in_kinds()).encode())
 
 
 def _parses(document: RawDocument) -> bool:
     import yaml
 
+    text = document.text
     try:
-        text = split_unit(document, "").envelope if document.api_version() and not document.is_flow else document.text
+        if document.api_version() and not document.is_flow:
+            text = split_unit(document, "").envelope
         root = yaml.compose(text, Loader=yaml.SafeLoader)
     except (NylError, yaml.YAMLError, RecursionError):
         return False

@@ -20,16 +20,18 @@ _KEY = re.compile(
     r"""(?:"((?:[^"\\]|\\.)*)"|'((?:[^']|'')*)'|([^\s#\-?:,\[\]{}&*!|>'"%@`][^#:\n]*?))[ \t]*:(?=\s|$)(.*)"""
 )
 _SCALAR = re.compile(r"""\s+(?:[&!]\S*\s+)*(?:"([^"\\]*)"|'([^']*)'|([^\s#&*!|>'"%@`{\[][^\s]*))[ \t]*(?:#.*)?$""")
-_FLOW = re.compile(r"\{(?![%#{])")
+_FLOW_START = re.compile(r"\{(?![%#{])")
+"""Matches a `{` that does not open a Jinja tag."""
 _SEPARATOR = re.compile(r"^(?:---|\.\.\.)(?=\s|$).*$", re.MULTILINE)
-_TAG = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
+_TAG_START = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
+"""Matches the start of a Jinja tag, but not the shell's `${#name}`."""
 _FLOW_VALUE = r"""["']?%s["']?\s*:\s*["']?([^\s"',}]+)"""
 
 # The text of these blocks may end up anywhere, so a `#` in them need not start a comment.
 _CAPTURED = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
 _STATEMENT = re.compile(rf"{_CAPTURED}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
 _EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
-_COMMENTED = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
+_ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
 
 
 class UnitText(Struct, frozen=True):
@@ -66,15 +68,15 @@ class RawDocument(Struct, frozen=True):
     @property
     def is_flow(self) -> bool:
         """Whether the document's root is a flow mapping, such as JSON."""
-        return any(_FLOW.match(line) for line in self._content())
+        return _FLOW_START.match(self._first_content()) is not None
 
     def api_version(self) -> str | None:
         """Return the `apiVersion` without parsing, or None if it is missing."""
-        return self._declared("apiVersion")
+        return self._top_level_value("apiVersion")
 
     def kind(self) -> str | None:
         """Return the `kind` without parsing, or None if it is missing or templated."""
-        kind = self._declared("kind")
+        kind = self._top_level_value("kind")
         return None if kind is None or has_template_tags(kind) else kind
 
     def first_line(self) -> int:
@@ -84,18 +86,19 @@ class RawDocument(Struct, frozen=True):
                 return self.line + offset
         return self.line
 
-    def _declared(self, key: str) -> str | None:
+    def _top_level_value(self, key: str) -> str | None:
         if self.is_flow:
             match = re.search(_FLOW_VALUE % key, self.text)
             return match.group(1).replace("\\/", "/") if match else None
         return next((_scalar(rest) for name, rest, _ in _column_zero_keys(self.text) if name == key), None)
 
-    def _content(self) -> Iterator[str]:
+    def _first_content(self) -> str:
+        """Return the first line that is not blank, a comment or a directive, without its indentation, or ""."""
         for line in _lines(self.text):
             stripped = line.lstrip()
             if stripped and not stripped.startswith(("#", "%")):
-                yield stripped
-                return
+                return stripped
+        return ""
 
 
 def split_documents(text: str) -> list[RawDocument]:
@@ -108,13 +111,13 @@ def split_documents(text: str) -> list[RawDocument]:
         end = separator.start() if separator else len(text)
         body = text[start:end]
         document = RawDocument(_dedent_root(body), line, index)
-        if any(document._content()):
+        if document._first_content():
             documents.append(document)
             index += 1
         if separator is None:
             break
         line += body.count("\n")
-        start = separator.start() + 3
+        start = separator.start() + len("---")
         if text.startswith("...", separator.start()):
             start = separator.end()
     return documents
@@ -147,14 +150,14 @@ def split_unit(document: RawDocument, file: str) -> UnitText:
     _check_literal(envelope, document, file)
     spec = "\n".join(lines[start:end])
     header = "\n".join(lines[:start])
-    if "&" in header and "*" in spec:
+    if "&" in header and "*" in spec:  # the spec may have an alias to an anchor in the envelope
         spec = _inline_aliases(spec, header)
     return UnitText("\n".join(envelope), spec, document.line + start)
 
 
 def has_template_tags(text: str) -> bool:
     """Return whether the text contains a Jinja tag."""
-    return _TAG.search(text) is not None
+    return _TAG_START.search(text) is not None
 
 
 def has_active_tags(text: str) -> bool:
@@ -167,7 +170,7 @@ def has_active_tags(text: str) -> bool:
 
 def without_commented_expressions(text: str) -> str:
     """Remove each `{{ ... }}` from the YAML comments. Statements and line numbers are preserved."""
-    return _replace_spans(text, "comment", lambda comment: _COMMENTED.sub(_keep_statement, comment))
+    return _replace_spans(text, "comment", lambda comment: _ANY_TAG.sub(_drop_expression, comment))
 
 
 def _lines(text: str) -> Iterator[str]:
@@ -240,7 +243,7 @@ def _inline_aliases(spec: str, envelope: str) -> str:
     """Replace aliases to the envelope's anchors with their values, because a spec is parsed separately."""
 
     def resolve(alias: str) -> str:
-        if re.search(rf"&{alias[1:]}\s", spec):
+        if re.search(rf"&{alias[1:]}\s", spec):  # the spec defines this anchor itself
             return alias
         try:
             return flow_text(parse_text(f"{envelope}\nspec: {alias}", "", 1)["spec"])
@@ -255,7 +258,7 @@ def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
     parts = []
     position = 0
     for span in scan_spans(masked):
-        if span.kind == kind or (span.kind, kind) == ("block", "comment"):  # a block's header may have a comment
+        if span.kind == kind or (span.kind == "block" and kind == "comment"):
             first_line = text[span.start : span.end].partition("\n")[0]
             parts += [text[position : span.start], replace(first_line)]
             position = span.start + len(first_line)
@@ -264,13 +267,18 @@ def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
 
 def _mask_expression(tag: re.Match[str]) -> str:
     """Mask an expression as a word. At the start of a line, it may supply its own indentation."""
-    return "x".rjust(len(tag[0]), " " if tag.string.endswith("\n", 0, tag.start()) else "x")
+    width = len(tag[0])
+    starts_line = tag.string.endswith("\n", 0, tag.start())
+    if starts_line:  # The expression may supply its own indentation, so the mask is indented too.
+        return "x".rjust(width)
+    return "x" * width
 
 
 def _mask_statement(tag: re.Match[str]) -> str:
     """Blank a statement, without turning an adjacent `#` into a comment."""
-    return re.sub(".", "x" if tag.string.startswith("#", tag.end()) else " ", tag[0])
+    filler = "x" if tag.string.startswith("#", tag.end()) else " "
+    return re.sub(".", filler, tag[0])
 
 
-def _keep_statement(tag: re.Match[str]) -> str:
+def _drop_expression(tag: re.Match[str]) -> str:
     return "" if tag[0].startswith("{{") else tag[0]

@@ -13,11 +13,11 @@ from nyl.project.parsing.envelopes import RawDocument, has_active_tags, has_temp
 from nyl.project.parsing.values import DocumentLines, literal_schema, parse_text, resource_schema, value_problems
 from nyl.project.resources import RELEASES, ReleaseRecord
 
-_FIX = "remove the template tags from `spec.inputs`; set per-target values in the target's `spec.releaseInputs`"
-_INPUTS = re.compile(r"""[ ]*(?:inputs|"inputs"|'inputs')[ \t]*:(?=\s|$)""")
+_INPUTS_FIX = "remove the template tags from `spec.inputs`; set per-target values in the target's `spec.releaseInputs`"
+_INPUTS_KEY = re.compile(r"""[ ]*(?:inputs|"inputs"|'inputs')[ \t]*:(?=\s|$)""")
 _BLOCK_TAG = re.compile(r"\{%[-+]?\s*(?P<end>end)?(?:if|for|macro|call|filter|with)\b")
-_TAG_LINE = ("{%", "{{", "{#")
-_OUTER_TAGS = ("{%", "{#")
+_TAG_STARTS = ("{%", "{{", "{#")
+_STATEMENT_STARTS = ("{%", "{#")
 
 
 def is_release(document: RawDocument) -> bool:
@@ -40,10 +40,14 @@ def read_release(
     spec = value.get("spec")
     inputs = spec.get("inputs") if isinstance(spec, dict) else None
     envelope = {key: item for key, item in value.items() if key != "spec"}
-    is_literal = spec is not None and not has_template_tags(_without_outer_tags(document).text)
-    # nyl.kubernetes.inputs.declarations validates the inputs.
-    checked = {**envelope, "spec": _without_inputs(spec)} if is_literal else envelope
-    schema = resource_schema("Release") if is_literal else literal_schema("Release")
+    has_literal_spec = spec is not None and not has_template_tags(_without_outer_tags(document).text)
+    if has_literal_spec:
+        # nyl.kubernetes.inputs.declarations validates the inputs.
+        checked = {**envelope, "spec": _without_inputs(spec)}
+        schema = resource_schema("Release")
+    else:
+        checked = envelope
+        schema = literal_schema("Release")  # has no `spec`
     problems = value_problems(checked, file, DocumentLines(text, document.line), schema)
     if problems:
         return None, problems
@@ -67,20 +71,22 @@ def literal_part(document: RawDocument, file: str) -> str:
     if parts.spec is None or not has_template_tags(parts.spec):
         return document.text
     if document.is_flow or _inline_value(parts.spec):
-        return _literal_flow(document, file, parts.spec, parts.spec_line)
+        return _checked_flow_text(document, file, parts.spec, parts.spec_line)
     literal = parts.envelope.split("\n")
     lines = parts.spec.split("\n")
     offset = parts.spec_line - document.line
-    for number in (0, *_inputs_block(lines, file, parts.spec_line)):
+    literal[offset] = lines[0]  # the key `spec:`
+    for number in _inputs_block(lines, file, parts.spec_line):
         literal[offset + number] = lines[number]
     return "\n".join(literal)
 
 
 def _without_outer_tags(document: RawDocument) -> RawDocument:
     lines = document.text.split("\n")
-    for order in (range(len(lines)), range(len(lines) - 1, -1, -1)):
+    numbers = range(len(lines))
+    for order in (numbers, reversed(numbers)):
         for number in order:
-            if lines[number].lstrip().startswith(_OUTER_TAGS):
+            if lines[number].lstrip().startswith(_STATEMENT_STARTS):
                 lines[number] = ""
             elif lines[number].strip() and not lines[number].lstrip().startswith("#"):
                 break
@@ -92,11 +98,14 @@ def _inline_value(spec: str) -> str:
     return spec.split("\n", 1)[0].partition(":")[2].partition("#")[0].strip()
 
 
-def _literal_flow(document: RawDocument, file: str, spec: str, line: int) -> str:
-    """Check a spec in flow style. It cannot be split by line, so its template tags must be quoted."""
-    inputs = parse_text(document.text, file, document.line).get("spec")
-    declared = inputs.get("inputs") if isinstance(inputs, dict) else None
-    if _contains_tags(declared):
+def _checked_flow_text(document: RawDocument, file: str, spec: str, line: int) -> str:
+    """Return the whole text of a Release with `spec: {...}`, unless its inputs are templated.
+
+    Such a spec cannot be blanked line by line. It is parsed as it is, so its template tags must be in quotes.
+    """
+    parsed_spec = parse_text(document.text, file, document.line).get("spec")
+    inputs = parsed_spec.get("inputs") if isinstance(parsed_spec, dict) else None
+    if _contains_tags(inputs):
         raise _templated_inputs_error(file, line, spec.split("\n", 1)[0])
     return document.text
 
@@ -111,11 +120,12 @@ def _contains_tags(value: object) -> bool:
 
 def _inputs_block(lines: list[str], file: str, first_line: int) -> range:
     """Return the line range of `inputs:` in a spec, which is empty if there are no inputs."""
-    content = [number for number, line in enumerate(lines) if number and _is_content(line)]
-    if not content:
+    yaml_lines = [index for index in range(1, len(lines)) if _is_yaml(lines[index])]
+    if not yaml_lines:
         return range(0)
-    indentation = _indentation(lines[content[0]])
-    starts = [index for index in content if _indentation(lines[index]) == indentation and _INPUTS.match(lines[index])]
+    indentation = _indentation(lines[yaml_lines[0]])
+    fields = [index for index in yaml_lines if _indentation(lines[index]) == indentation]
+    starts = [index for index in fields if _INPUTS_KEY.match(lines[index])]
     if len(starts) > 1:
         first, second = (first_line + index for index in starts[:2])
         location = Location(file, second)
@@ -127,8 +137,10 @@ def _inputs_block(lines: list[str], file: str, first_line: int) -> range:
         return range(0)
     start = starts[0]
     _check_unconditional(lines[:start], Location(file, first_line + start))
-    end = next((index for index in content if index > start and _indentation(lines[index]) <= indentation), len(lines))
-    last = max(number for number in range(start, end) if _is_nested(lines[number], indentation) or number == start)
+    later_fields = (index for index in yaml_lines if index > start and _indentation(lines[index]) <= indentation)
+    next_field = next(later_fields, len(lines))
+    nested = [index for index in range(start + 1, next_field) if _is_nested(lines[index], indentation)]
+    last = max(nested, default=start)
     for number in range(start, last + 1):
         if has_active_tags(lines[number]):
             raise _templated_inputs_error(file, first_line + number, lines[number])
@@ -138,18 +150,20 @@ def _inputs_block(lines: list[str], file: str, first_line: int) -> range:
 def _check_unconditional(before: list[str], location: Location) -> None:
     """Raise NYL-RELEASE-INPUTS if the inputs are inside a template block or comment."""
     depth = sum(-1 if match["end"] else 1 for line in before for match in _BLOCK_TAG.finditer(line))
-    text = "\n".join(before).replace("${#", "")
-    construct = (
-        "a template block" if depth > 0 else "a template comment" if text.rfind("{#") > text.rfind("#}") else None
-    )
-    if construct is not None:
-        message = f"{location}: a Release's `spec.inputs` cannot be inside {construct}."
-        raise NylError(Code.RELEASE_INPUTS, message, _FIX, location=location)
+    text = "\n".join(before).replace("${#", "")  # the shell's `${#name}` starts no comment
+    if depth > 0:
+        construct = "a template block"
+    elif text.rfind("{#") > text.rfind("#}"):
+        construct = "a template comment"
+    else:
+        return
+    message = f"{location}: a Release's `spec.inputs` cannot be inside {construct}."
+    raise NylError(Code.RELEASE_INPUTS, message, _INPUTS_FIX, location=location)
 
 
-def _is_content(line: str) -> bool:
+def _is_yaml(line: str) -> bool:
     stripped = line.strip()
-    return bool(stripped) and not stripped.startswith(("#", *_TAG_LINE))
+    return bool(stripped) and not stripped.startswith(("#", *_TAG_STARTS))
 
 
 def _is_nested(line: str, indentation: int) -> bool:
@@ -173,4 +187,4 @@ def _second_release_error(document: RawDocument, file: str, earlier: ReleaseReco
 def _templated_inputs_error(file: str, line: int, text: str) -> NylError:
     location = Location(file, line)
     message = f"{location}: template tags are not allowed in a Release's `spec.inputs`: {text.strip()[:160]}"
-    return NylError(Code.RELEASE_INPUTS, message, _FIX, location=location)
+    return NylError(Code.RELEASE_INPUTS, message, _INPUTS_FIX, location=location)

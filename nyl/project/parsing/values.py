@@ -22,7 +22,7 @@ from nyl.project.units import UnitKind, UnitKinds
 if TYPE_CHECKING:
     from nyl.core.schemas import SchemaProblem
 
-_FILES = {
+_RESOURCE_FILES = {
     "Environment": "environment",
     "EnvironmentGroup": "environment-group",
     "EnvironmentTemplate": "environment-template",
@@ -113,7 +113,7 @@ def literal_schema(kind: str) -> Mapping[str, Any]:
 @cache
 def resource_schema(kind: str) -> Mapping[str, Any]:
     """Return the schema of a non-unit kind. Raises KeyError for other kinds."""
-    return _load({**_FILES, **_KUBERNETES_FILES, **_BUNDLE_FILES}[kind])
+    return _load_schema({**_RESOURCE_FILES, **_KUBERNETES_FILES, **_BUNDLE_FILES}[kind])
 
 
 @cache
@@ -125,44 +125,40 @@ def rendered_schema(kind: str) -> Mapping[str, Any]:
 
 def shared_fields() -> frozenset[str]:
     """Return the spec fields that no kind may define. A driver may predate the newer ones, so its own field wins."""
-    return frozenset(_load("unit-common")["properties"]) - {"attestations", "forwardOnly"}
+    return frozenset(_load_schema("unit-common")["properties"]) - {"attestations", "forwardOnly"}
 
 
 def schema_of(kind: str | None, kinds: UnitKinds) -> Mapping[str, Any]:
     """Return the schema for `nyl schema KIND`, or one for all kinds if `kind` is None. Raises NYL-KIND-UNKNOWN."""
-    units = {name: api for api in sorted(kinds.groups()) for name in kinds.names(api)}
+    unit_versions = {name: version for version in sorted(kinds.groups()) for name in kinds.names(version)}
     if kind is None:
-        return _any_of(
-            [
-                *(
-                    resource_schema(name)
-                    for name in (*_FILES, *_KUBERNETES_FILES, "HelmChart", "Kustomize", "RemoteManifest")
-                ),
-                *(_installed_schema(units[name], name, kinds) for name in units),
-            ]
-        )
-    if kind in (*_FILES, *_KUBERNETES_FILES, *_BUNDLE_FILES):
+        names = (*_RESOURCE_FILES, *_KUBERNETES_FILES, "HelmChart", "Kustomize", "RemoteManifest")
+        schemas = [resource_schema(name) for name in names]
+        schemas += [_installed_schema(version, name, kinds) for name, version in unit_versions.items()]
+        return _schema_by_kind(schemas)
+    non_unit_kinds = (*_RESOURCE_FILES, *_KUBERNETES_FILES, *_BUNDLE_FILES)
+    if kind in non_unit_kinds:
         return resource_schema(kind)
-    if kind in units:
-        return _installed_schema(units[kind], kind, kinds)
-    known = [*_FILES, *_KUBERNETES_FILES, *_BUNDLE_FILES, *units]
+    if kind in unit_versions:
+        return _installed_schema(unit_versions[kind], kind, kinds)
+    known = [*non_unit_kinds, *unit_versions]
     raise NylError(Code.KIND_UNKNOWN, f"Unknown kind `{kind}`.", suggest(kind, known, "kind"))
 
 
 @cache
 def envelope_schema() -> Mapping[str, Any]:
     """Return the schema of a unit document without its spec."""
-    return _load("unit-envelope")
+    return _load_schema("unit-envelope")
 
 
 def settings_schema() -> Mapping[str, Any]:
     """Return the schema of nyl.toml, without the unit kinds. Only editors use it."""
-    return _load("settings")
+    return _load_schema("settings")
 
 
 def spec_schema(kind: UnitKind) -> Mapping[str, Any]:
     """Return the schema of a unit's rendered spec, with common and kind-specific fields."""
-    common = _load("unit-common")
+    common = _load_schema("unit-common")
     specific = kind.schema
     return {
         **{key: value for key, value in specific.items() if key not in ("title", "$defs")},
@@ -179,23 +175,19 @@ def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], place: 
     problem = f"unknown kind `{kind}`" if isinstance(kind, str) else "missing or invalid `kind`"
     message = f"{place}: {problem} for API version {api_version}."
     if not known:
-        return NylError(
-            Code.KIND_UNKNOWN,
-            message,
-            "install the driver's package, or use a kind from `nyl get kinds`",
-            location=place,
-        )
-    expected = _api_version_of(kind)
-    if expected is None and api_version == RESOURCES and nearest(str(kind), known) is None:
+        fix = "install the driver's package, or use a kind from `nyl get kinds`"
+    elif expected := _api_version_of(kind):
+        fix = f"use `apiVersion: {expected}` for this kind"
+    elif api_version == RESOURCES and nearest(str(kind), known) is None:
         fix = f"use `apiVersion: {UNITS}` for a unit, or {suggest(str(kind), known, 'kind')}"
-        return NylError(Code.KIND_UNKNOWN, message, fix, location=place)
-    fix = f"use `apiVersion: {expected}` for this kind" if expected else suggest(str(kind), known, "kind")
+    else:
+        fix = suggest(str(kind), known, "kind")
     return NylError(Code.KIND_UNKNOWN, message, fix, location=place)
 
 
 def resource_kinds() -> tuple[str, ...]:
     """Return the kinds of `gitops.nyl/v1`."""
-    return tuple(_FILES)
+    return tuple(_RESOURCE_FILES)
 
 
 def kubernetes_kinds() -> tuple[str, ...]:
@@ -211,8 +203,9 @@ def bundle_kinds() -> tuple[str, ...]:
 def unknown_group_fix(kind: str, api_version: str) -> str:
     """Return the fix for an unknown API version that resembles one of nyl's."""
     closest = nearest(api_version, BUILT_IN_GROUPS)
-    # `_api_version_of` knows all kinds of the bundle group, so any other kind is not from that group.
-    expected = _api_version_of(kind) or (closest if closest and closest != BUNDLES else UNITS)
+    expected = _api_version_of(kind)
+    if not expected:
+        expected = closest if closest and closest != BUNDLES else UNITS
     return f"write `apiVersion: {expected}`, or use another API group if the document is not meant for nyl"
 
 
@@ -263,7 +256,9 @@ def resource_display_name(value: Mapping[str, Any]) -> str:
 
 def _drop_empty(resource: dict[str, Any]) -> None:
     """Treat a resource's `values:`, `labels:` or `annotations:` without entries as omitted."""
-    for path in OPTIONAL_MAPPINGS if "apiVersion" in resource else ():
+    if "apiVersion" not in resource:
+        return
+    for path in OPTIONAL_MAPPINGS:
         *parents, name = path.split(".")
         section: Any = resource
         for parent in parents:
@@ -273,14 +268,14 @@ def _drop_empty(resource: dict[str, Any]) -> None:
 
 
 @cache
-def _load(name: str) -> Mapping[str, Any]:
+def _load_schema(name: str) -> Mapping[str, Any]:
     text = (Path(__file__).parents[1] / "schemas" / f"{name}.json").read_text("utf-8")
     schema: Mapping[str, Any] = json.loads(text)
     return schema
 
 
-def _any_of(schemas: list[Mapping[str, Any]]) -> Mapping[str, Any]:
-    """Combine schemas. Each gets an `$id`, so that its references resolve to its own `$defs`."""
+def _schema_by_kind(schemas: list[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Combine schemas, selected by `kind`. Each gets an `$id`, so that its references resolve to its own `$defs`."""
     branches = [
         {
             "if": {"properties": {"kind": schema["properties"]["kind"]}},

@@ -30,11 +30,11 @@ Schema = dict[str, Any]
 _DRAFT = "http://json-schema.org/draft-07/schema#"
 _SHARED_SIZE = 400
 """A field with a longer schema becomes a definition, which the kinds share."""
-_COPIED = frozenset(
+_COPIED_KEYWORDS = frozenset(
     {"description", "default", "examples", "type", "enum", "const", "required", "pattern", "minimum", "maximum"}
     | {"minLength", "maxLength", "minItems", "maxItems", "minProperties"}
 )
-_EXCLUSIONS = frozenset({"not", "if", "then", "else", "maxProperties", "uniqueItems"})
+_LITERAL_ONLY_KEYWORDS = frozenset({"not", "if", "then", "else", "maxProperties", "uniqueItems"})
 """Not checked in templates, where an editor sees all branches of an `{% if %}` and not the inserted values."""
 _TEMPLATE = r"\{[{%]"
 _DURATION = {
@@ -54,7 +54,7 @@ _UNIT_REFERENCE = {
     "anyOf": [{"required": ["output"]}, {"required": ["artifact"]}],
     "maxProperties": 2,
 }
-_PLACEHOLDERS: Mapping[str, Schema] = {
+_BASE_DEFINITIONS: Mapping[str, Schema] = {
     # Any value, whose references are checked at every depth.
     "data": {
         "properties": {
@@ -91,8 +91,8 @@ class _Position(Struct, frozen=True):
     texts: tuple[str, ...] = ()
     """Fields in which nyl reads any scalar as a string."""
     pointer: str = ""
-    followed: tuple[str, ...] = ()
-    """The references that led here."""
+    followed_refs: tuple[str, ...] = ()
+    """The `$ref` values that led here."""
 
     def child(self, name: str) -> "_Position":
         return replace(self, pointer=join(self.pointer, name))
@@ -110,16 +110,14 @@ def resources_schema(units: Sequence[UnitKind], defaults: Mapping[str, Collectio
     groups: dict[str, dict[str, Schema]] = {}
     for kind in (*resource_kinds(), *kubernetes_kinds(), *bundle_kinds()):
         schema = resource_schema(kind)
-        is_bundled = kind in (*bundle_kinds(), "Release")
-        templates = ("",) if is_bundled else ("/spec",) if kind == "ApplicationGroup" else ()
         references = _ENVIRONMENT_VALUES if kind.startswith("Environment") else ()
-        position = _Position(schema.get("$defs", {}), templates, references)
-        converted = converter.share(kind, converter.keywords(schema, position))
+        position = _Position(schema.get("$defs", {}), _templated_fields(kind), references)
+        converted = converter.share(kind, converter.convert(schema, position))
         versions = schema["properties"]["apiVersion"]
         for version in versions.get("enum") or [versions["const"]]:
             groups.setdefault(version, {})[kind] = converted
     for unit in units:
-        converted = _unit(unit, defaults.get(unit.kind, ()), converter)
+        converted = _unit_schema(unit, defaults.get(unit.kind, ()), converter)
         groups.setdefault(unit.api_version, {})[unit.kind] = converter.share(unit.kind, converted)
     built_in = {"type": "string", "pattern": r"(^|\.)(gitops|k8s)\.nyl(/|$)"}
     return {
@@ -128,7 +126,7 @@ def resources_schema(units: Sequence[UnitKind], defaults: Mapping[str, Collectio
         "properties": {"apiVersion": {"examples": list(groups)}},
         "allOf": [
             _when("apiVersion", built_in, {"properties": {"apiVersion": {"enum": list(groups)}}}),
-            *(_when("apiVersion", {"const": version}, _group(kinds)) for version, kinds in groups.items()),
+            *(_when("apiVersion", {"const": version}, _api_group_schema(kinds)) for version, kinds in groups.items()),
         ],
         "definitions": converter.definitions,
     }
@@ -146,7 +144,15 @@ def configuration_schema(units: Sequence[UnitKind]) -> Schema:
     return {**schema, "properties": {**schema["properties"], "units": defaults}}
 
 
-def _unit(unit: UnitKind, defaults: Collection[str], converter: "_Converter") -> Schema:
+def _templated_fields(kind: str) -> tuple[str, ...]:
+    if kind in (*bundle_kinds(), "Release"):  # Jinja renders the whole file of a Release, HelmChart and the like.
+        return ("",)
+    if kind == "ApplicationGroup":
+        return ("/spec",)
+    return ()
+
+
+def _unit_schema(unit: UnitKind, defaults: Collection[str], converter: "_Converter") -> Schema:
     schema = unit_schema(unit)
     spec = dict(schema["properties"]["spec"])
     spec["required"] = [name for name in spec["required"] if name not in defaults]
@@ -155,15 +161,15 @@ def _unit(unit: UnitKind, defaults: Collection[str], converter: "_Converter") ->
     references = tuple(f"/spec{field}" for field in (*COMMON_REFERENCE_FIELDS, *unit.reference_fields))
     texts = tuple(join("", *path) for path in text_fields(unit.kind))
     position = _Position(schema["$defs"], ("/spec",), references, texts)
-    return dict(converter.keywords({**schema, "properties": {**schema["properties"], "spec": spec}}, position))
+    return dict(converter.convert({**schema, "properties": {**schema["properties"], "spec": spec}}, position))
 
 
-def _group(kinds: Mapping[str, Schema]) -> Schema:
+def _api_group_schema(kinds: Mapping[str, Schema]) -> Schema:
     if list(kinds) == ["Component"]:  # its `kind` is the name of a chart
         return kinds["Component"]
     names: Schema = {"enum": list(kinds)}
-    if "HelmChart" in kinds:
-        names = {"anyOf": [names, _reference_to("template")]}
+    if "HelmChart" in kinds:  # This is `k8s.nyl/v1`, in which even `kind` may be a template.
+        names = {"anyOf": [names, _ref_to("template")]}
     branches = [_when("kind", {"const": kind}, schema) for kind, schema in kinds.items()]
     return {"required": ["kind"], "properties": {"kind": names}, "allOf": branches}
 
@@ -172,7 +178,7 @@ def _when(field: str, condition: Schema, schema: Schema) -> Schema:
     return {"if": {"type": "object", "required": [field], "properties": {field: condition}}, "then": schema}
 
 
-def _reference_to(name: str) -> Schema:
+def _ref_to(name: str) -> Schema:
     return {"$ref": f"#/definitions/{name}"}
 
 
@@ -184,7 +190,7 @@ class _Converter:
     """Converts schemas of draft 2020-12. Unknown keywords are dropped, so they cannot cause false errors."""
 
     def __init__(self) -> None:
-        self.definitions: dict[str, Schema] = dict(_PLACEHOLDERS)
+        self.definitions: dict[str, Schema] = dict(_BASE_DEFINITIONS)
 
     def share(self, name: str, schema: Any) -> Any:
         """Return a small schema, or a reference to the definition of a large one."""
@@ -193,21 +199,36 @@ class _Converter:
         stem = "".join(filter(str.isalnum, name.encode("ascii", "ignore").decode())) or "field"
         key = stem
         number = 1
-        while self.definitions.setdefault(key, schema) != schema:
+        while self.definitions.setdefault(key, schema) != schema:  # another schema has this name
             number += 1
             key = f"{stem}{number}"
-        return _reference_to(key)
+        return _ref_to(key)
 
-    def value(self, schema: Any, position: _Position) -> Any:
-        """Convert the schema of a field or item, and check the references in it."""
-        converted = self._with_placeholders(schema, position)
+    def convert(self, schema: Any, position: _Position) -> Any:
+        """Convert a schema, and inline the target of its `$ref`."""
+        if isinstance(schema, bool):
+            return schema
+        result = {key: value for key, value in schema.items() if key in _COPIED_KEYWORDS}
+        if "pattern" in schema and "x-reason" in schema:
+            result["patternErrorMessage"] = f"The value {schema['x-reason']}."
+        if "dependentRequired" in schema:
+            result["dependencies"] = schema["dependentRequired"]
+        result |= self._children(schema, position) | self._combinations(schema, position)
+        target = self._resolve_ref(schema.get("$ref", ""), position)
+        if isinstance(target, dict) and (target.keys() & result.keys()) <= {"description"}:
+            return target | result
+        return {**result, "allOf": [target, *result.get("allOf", ())]}
+
+    def _convert_field(self, schema: Any, position: _Position) -> Any:
+        """Convert the schema of a field or item. If it may contain references, add the check of their keys."""
+        converted = self._with_alternatives(schema, position)
         if position.pointer not in position.references or isinstance(converted, bool):
             return converted
         return {**converted, "allOf": [*converted.get("allOf", ()), _DATA]}
 
-    def _with_placeholders(self, schema: Any, position: _Position) -> Any:
-        """Convert a schema, and allow what may be written in place of its value."""
-        converted = self.keywords(schema, position)
+    def _with_alternatives(self, schema: Any, position: _Position) -> Any:
+        """Convert a schema, and also accept a template, a reference or null where nyl does."""
+        converted = self.convert(schema, position)
         if isinstance(converted, bool) or converted.keys() <= {"description"}:
             return converted
         is_templated = position.is_in(position.templates)
@@ -218,36 +239,21 @@ class _Converter:
         if position.is_in(position.texts) and converted.get("type") == "string":
             converted["type"] = ["string", "number", "boolean"]
         if is_templated:
-            alternatives += map(_reference_to, ("template", "expression"))
+            alternatives += map(_ref_to, ("template", "expression"))
         if position.is_in(position.references):
-            alternatives.append(_reference_to("reference"))
+            alternatives.append(_ref_to("reference"))
         if not alternatives:
             return converted
         own = {key: value for key, value in converted.items() if key != "description"}
         return {**_description(converted), "anyOf": [own, *alternatives]}
 
-    def keywords(self, schema: Any, position: _Position) -> Any:
-        """Convert a schema, with its references inlined."""
-        if isinstance(schema, bool):
-            return schema
-        result = {key: value for key, value in schema.items() if key in _COPIED}
-        if "pattern" in schema and "x-reason" in schema:
-            result["patternErrorMessage"] = f"The value {schema['x-reason']}."
-        if "dependentRequired" in schema:
-            result["dependencies"] = schema["dependentRequired"]
-        result |= self._children(schema, position) | self._combinations(schema, position)
-        target = self._target(schema.get("$ref", ""), position)
-        if isinstance(target, dict) and (target.keys() & result.keys()) <= {"description"}:
-            return target | result
-        return {**result, "allOf": [target, *result.get("allOf", ())]}
-
-    def _target(self, reference: str, position: _Position) -> Any:
-        if reference in position.followed:  # a recursive schema is checked one level deep
+    def _resolve_ref(self, ref: str, position: _Position) -> Any:
+        if ref in position.followed_refs:  # a recursive schema is checked one level deep
             return {}
-        definition = position.definitions.get(reference.removeprefix("#/$defs/"))
+        definition = position.definitions.get(ref.removeprefix("#/$defs/"))
         if definition is None:
             return {}
-        return self.keywords(definition, replace(position, followed=(*position.followed, reference)))
+        return self.convert(definition, replace(position, followed_refs=(*position.followed_refs, ref)))
 
     def _children(self, schema: Mapping[str, Any], position: _Position) -> Schema:
         result: Schema = {}
@@ -255,17 +261,19 @@ class _Converter:
             if keyword in schema:
                 fields = schema[keyword].items()
                 result[keyword] = {
-                    name: self.share(name, self.value(field, position.child(name))) for name, field in fields
+                    name: self.share(name, self._convert_field(field, position.child(name))) for name, field in fields
                 }
         entry = position.child("*")
         for keyword in ("additionalProperties", "items"):
             if keyword in schema:
-                result[keyword] = self.value(schema[keyword], entry)
+                result[keyword] = self._convert_field(schema[keyword], entry)
         if "propertyNames" in schema:
-            result["propertyNames"] = self.value(schema["propertyNames"], replace(entry, references=(), texts=()))
+            result["propertyNames"] = self._convert_field(
+                schema["propertyNames"], replace(entry, references=(), texts=())
+            )
         if "prefixItems" in schema:
             result["additionalItems"] = result.get("items", True)
-            result["items"] = [self.value(item, entry) for item in schema["prefixItems"]]
+            result["items"] = [self._convert_field(item, entry) for item in schema["prefixItems"]]
         return result
 
     def _combinations(self, schema: Mapping[str, Any], position: _Position) -> Schema:
@@ -274,8 +282,8 @@ class _Converter:
         for keyword in ("allOf", "anyOf", "oneOf"):
             if keyword in schema:
                 converted = "anyOf" if is_templated and keyword == "oneOf" else keyword
-                result[converted] = [self.keywords(branch, position) for branch in schema[keyword]]
+                result[converted] = [self.convert(branch, position) for branch in schema[keyword]]
         for keyword, value in schema.items():
-            if keyword in _EXCLUSIONS and not is_templated:
-                result[keyword] = self.keywords(value, position) if isinstance(value, Mapping) else value
+            if keyword in _LITERAL_ONLY_KEYWORDS and not is_templated:
+                result[keyword] = self.convert(value, position) if isinstance(value, Mapping) else value
         return result
