@@ -1,4 +1,11 @@
-"""Discover a project's resources in its Git-visible YAML and JSON files."""
+"""Discover a project's resources in the YAML and JSON files that Git does not ignore.
+
+    project = discover(tree, config, kinds, cache)           # a commit's tree, or the working tree
+    rendering = project.render(project.environments["dev"])  # the units of dev, with their specs
+
+A unit's spec is a Jinja template, so it remains text until `Project.render` evaluates it for one environment. A command
+that reads several commits uses `Discovery` instead of `discover`, to parse each unchanged file only once.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from copy import copy
@@ -43,6 +50,7 @@ class KubernetesRecords(Struct, frozen=True):
     resources: tuple[tuple[str, Mapping[str, Any], Location], ...] = ()
     """Kind and document of each Cluster, DeploymentTarget, ArgoCDInstance and AppProjectDefinition."""
     groups: tuple[tuple[GroupRecord, Location], ...] = ()
+    """The ApplicationGroups."""
     releases: tuple[tuple[ReleaseRecord, Location], ...] = ()
 
     @property
@@ -57,7 +65,7 @@ class KubernetesRecords(Struct, frozen=True):
         return files | {location.file for _, location in (*self.groups, *self.releases)}
 
     def with_copies(self, originals: Mapping[str, str]) -> "KubernetesRecords":
-        """Add a copy of a DeploymentTarget for each preview. `originals` maps previews to their templates' targets."""
+        """Add a DeploymentTarget for each preview. With `{"pr-7": "review"}`, `pr-7` is a copy of `review`."""
         declared = self.target_names()
         copies = []
         for preview, original in originals.items():
@@ -78,9 +86,11 @@ class KubernetesRecords(Struct, frozen=True):
 def _target_copy(document: Mapping[str, Any], preview: str) -> Mapping[str, Any]:
     original = document["metadata"]["name"]
     spec = {
+        # A target without `clusterRef` uses the Cluster of its own name, and the copy must use the same Cluster.
         "clusterRef": {"name": original},
         **document["spec"],
         "copyOf": original,
+        # Each preview publishes to a separate directory, from which an ApplicationSet creates the Argo CD Applications.
         "publication": {**document["spec"]["publication"], "pathPrefix": preview},
         "catalogApplication": {"enabled": False},
     }
@@ -145,7 +155,7 @@ class Project:
 
     @property
     def templates(self) -> Mapping[str, EnvironmentTemplate]:
-        """The EnvironmentTemplates. Their errors are raised only here, so that they stop no declared environment."""
+        """The EnvironmentTemplates. Only this property raises their errors, so other environments still deploy."""
         self._files.template_problems.raise_any()
         return self._templates
 
@@ -164,9 +174,9 @@ class Project:
     def with_previews(self, previews: Mapping[str, Environment]) -> "Project":
         """Return the project with exactly these previews among its environments.
 
-        A preview whose template has a `target` gets a *copy* of that DeploymentTarget. The copies follow this project's
-        templates, so that a teardown finds its copy in the commit that it runs from. `kubernetes/rendering/previews.py`
-        checks a copy's objects.
+        If a preview's EnvironmentTemplate has a `target`, the preview gets a copy of that DeploymentTarget. The
+        EnvironmentTemplate is read from this project, so a teardown finds the copy in the commit that it runs from.
+        `kubernetes/rendering/previews.py` checks the Kubernetes objects of a copy.
         """
         if not previews and self.environments is self.declared:
             return self
@@ -197,7 +207,8 @@ class Project:
     def unreadable(self, *, foreign: bool = False) -> tuple[Unreadable, ...]:
         """Return the documents and paths that may declare resources but cannot be read.
 
-        `foreign` adds the documents of other API groups, whose driver may be missing. This reads every file again.
+        Examples are a typo in `apiVersion` and a file in Git LFS. With `foreign`, the result includes the documents of
+        unknown API groups, which may be units whose driver is missing. That option reads every file again.
         """
         return self._files.unreadable(foreign)
 
@@ -222,7 +233,7 @@ class Project:
         return rendering
 
     def render_adding(self, environment: Environment, problems: Problems) -> Rendering:
-        """Render an environment's valid units and add the errors to `problems`."""
+        """Like `render`, but add the errors to `problems` instead of raising them, and return the valid units."""
         return self._render(environment, problems, None)
 
     def _render(self, environment: Environment, problems: Problems, names: Collection[str] | None) -> Rendering:
@@ -267,7 +278,7 @@ class Project:
         return self._files.resource_value(location)
 
     def release_line(self, location: Location, pointer: str) -> int:
-        """Return the line of a JSON pointer into the literal part of the Release at `location`."""
+        """Return the line of a JSON pointer into the Release at `location`, ignoring its templated fields."""
         return self._files.release_line(location, pointer)
 
     def line_holds(self, location: Location, text: str) -> bool:
@@ -312,7 +323,7 @@ class Discovery:
 
 
 def discover(tree: ProjectTree, config: ProjectConfig, kinds: UnitKinds, cache: Cache) -> Project:
-    """Discover a project's resources. On failure, raises all errors together, including template errors.
+    """Discover a project's resources. On failure, raises all errors together, including those in units' specs.
 
     Documents are cached by file content, so only new and changed files are read.
     """
@@ -351,7 +362,10 @@ def _build_project(files: ResourceFiles, config: ProjectConfig, kinds: UnitKinds
 
 
 def _mistyped_policies(files: ResourceFiles) -> Iterator[NylError]:
-    """Other mistyped resources are skipped with a warning, but skipping a policy would let every plan pass."""
+    """Yield an error for each Policy that cannot be read, for example because of a typo in its `apiVersion`.
+
+    Other such resources are skipped with a warning, but without its Policy, every plan would pass.
+    """
     for document in files.unreadable(foreign=False):
         # The Kubernetes scheduler has a Policy with `apiVersion: v1`.
         if "policy" in map(str.lower, document.kinds) and document.api_versions != ("v1",):

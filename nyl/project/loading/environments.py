@@ -1,7 +1,13 @@
-"""Build Environments, EnvironmentTemplates, PromotionPaths and Policies from validated documents.
+"""Build Environments and the other non-unit resources from documents that have passed their JSON Schema.
 
-Group defaults are merged into each Environment. State locations are checked for collisions, and the [units.<Kind>]
-sections of nyl.toml against the installed kinds.
+Each `build_` function takes `found`, the documents of one kind with their locations. Repositories and groups are built
+first, because `build_environments` needs them for these steps:
+
+1. `merged_spec` adds the defaults of the EnvironmentGroups that select the Environment by its labels.
+2. `_environment` converts the spec, and checks its ref names and state path.
+3. `check_state_collisions` checks that no two environments would overwrite each other's state.
+
+`check_defaults` concerns the defaults of units, which are the [units.<Kind>] sections of nyl.toml.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -50,6 +56,8 @@ _Origins = dict[str, EnvironmentGroup]
 
 
 class _Conflict(Struct, frozen=True):
+    """Two groups that set different defaults for the field at `path`."""
+
     path: str
     one: EnvironmentGroup
     other: EnvironmentGroup
@@ -59,8 +67,10 @@ class _RefName(Struct, frozen=True):
     """A ref or ref directory that an environment uses in one repository."""
 
     repository: str
+    """The URL, or "" for the project's repository."""
     parts: tuple[str, ...]
     is_state: bool
+    """False for a coordination ref."""
     environment: Environment
 
     @property
@@ -138,7 +148,10 @@ def build_preview(
 
 
 def other_preview(preview: Environment) -> Environment:
-    """Return a preview of the same template. Only the name's last character differs, as in `pr-7` and `pr-0`."""
+    """Return a fictitious second preview, such as `pr-0` for `pr-7`. Only the name's last character differs.
+
+    Rendering a unit for both shows which of its values, such as image tags, the previews would share.
+    """
     name = preview.name[:-1] + ("1" if preview.name.endswith("0") else "0")
     metadata = {**preview.document["metadata"], "name": name}
     document = {**preview.document, "metadata": metadata}
@@ -189,10 +202,12 @@ def check_state_collisions(environments: Iterable[Environment], problems: Proble
         (name for environment in declared for name in _ref_names(environment)),
         key=lambda name: (name.repository, name.parts, name.is_state),
     )
+    # Sorting puts each name directly before those that are equal to it or nested under it.
     for first, second in pairwise(names):
         is_equal_or_nested = second.parts[: len(first.parts)] == first.parts
         if first.repository != second.repository or not is_equal_or_nested:
             continue
+        # Environments may share a state ref. `_check_state_paths` has checked their directories in it.
         if first.parts == second.parts and first.is_state and second.is_state:
             continue
         problems.add(
@@ -246,7 +261,7 @@ def build_policies(found: Iterable[tuple[Mapping[str, Any], Location]]) -> dict[
 def check_defaults(
     config: ProjectConfig, kinds: UnitKinds, used: Collection[tuple[str, str]], problems: Problems
 ) -> None:
-    """Report unknown kinds and fields. Values are validated later, with the units they apply to.
+    """Report unknown kinds and fields in the [units.<Kind>] sections. Their values are validated with each unit.
 
     `used` contains the API version and kind of each unit in the project.
     """

@@ -1,4 +1,12 @@
-"""Read, parse and cache the files that may declare resources."""
+"""Read, parse and cache the YAML and JSON files of one commit or working tree.
+
+    files = ResourceFiles(tree, config, cache)  # lists the files
+    records = files.records(kinds, problems)    # a `FileRecord` per file, with the resources that it declares
+    files.unreadable(foreign=False)             # what `records` had to skip
+
+A record is cached on disk under the hash of its file, so `records` reads only new and changed files. It has no unit
+specs and only the first line number of each resource. The other methods read the file when those are needed.
+"""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,7 +29,7 @@ if TYPE_CHECKING:
 SUFFIXES = (".yaml", ".yml", ".json")
 
 ParsedFiles = dict[tuple[str, str, frozenset[str]], "ParsedFile"]
-"""Parsed files by path, content identity and API groups."""
+"""An in-memory cache. Its key is a file's path, its content hash, and the API groups that were parsed."""
 
 
 class ResourceFiles:
@@ -39,7 +47,7 @@ class ResourceFiles:
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
         self.identities = {path: files[path] for path in sorted(files) if not path.startswith(excluded)}
-        """Each file's content identity, by path."""
+        """Each file's content hash, by path. For a committed file, this is its blob ID."""
         links = tree.links() if isinstance(tree, CommitTree | WorktreeTree) else {}
         prefix = f"{self.folder}/" if self.folder else ""
         self.links = {path: links[path] for path in links if path.startswith(prefix) and not path.startswith(excluded)}
@@ -50,19 +58,28 @@ class ResourceFiles:
         self._unreadable: dict[bool, tuple[Unreadable, ...]] = {}  # by the argument `foreign`
 
     def records(self, kinds: UnitKinds, problems: Problems) -> dict[str, FileRecord]:
-        """Return each file's record, by path. Drivers are looked up only if a file has an unknown API version."""
+        """Return each file's record, by path, and add the files' errors to `problems`.
+
+        The files are first parsed for nyl's built-in API groups. A record lists any other `apiVersion` as `foreign`.
+        If an installed driver provides that API version, the file is parsed again to find the driver's units.
+        """
         records = self._load_records(self.identities, problems)
         foreign_versions = {version for record in records.values() for version in record.foreign}
         driver_groups = (kinds.groups() & foreign_versions) if foreign_versions else frozenset()
         if driver_groups:
             self._api_groups = BUILT_IN_GROUPS | driver_groups
             paths = {path for path, record in records.items() if not driver_groups.isdisjoint(record.foreign)}
+            # The errors of this second pass are not reported.
             records.update(self._load_records({path: self.identities[path] for path in paths}, Problems()))
         self._loaded_records = records
         return records
 
     def unreadable(self, foreign: bool) -> tuple[Unreadable, ...]:
-        """See `Project.unreadable`."""
+        """Return the documents and paths that may declare resources but were skipped. Call `records` first.
+
+        These are documents with a mistake in nyl's `apiVersion` or `kind`, Git LFS pointers, submodules and symlinks.
+        `foreign` adds the documents of unknown API groups, which may be units whose driver is missing.
+        """
         if foreign not in self._unreadable:
             self._unreadable[foreign] = (*self._unreadable_documents(foreign), *self._unreadable_paths())
         return self._unreadable[foreign]
@@ -75,6 +92,7 @@ class ResourceFiles:
         return (document for document in self._skipped_documents(files) if document.cause is mistyped)
 
     def _unreadable_paths(self) -> list[Unreadable]:
+        # The record of a Git LFS pointer has the marker `POINTER` in place of an API version.
         in_lfs = {
             path: UnreadableCause.LFS for path, record in self._loaded_records.items() if POINTER in record.foreign
         }
@@ -103,7 +121,7 @@ class ResourceFiles:
         return DocumentLines(document.text, document.line).line_of(pointer)
 
     def release_line(self, location: Location, pointer: str) -> int:
-        """Return the line of a JSON pointer into the literal part of the Release at `location`."""
+        """Return the line of a JSON pointer into the Release at `location`, ignoring its templated fields."""
         from nyl.project.parsing.release_texts import literal_part
         from nyl.project.parsing.values import DocumentLines
 
@@ -144,6 +162,7 @@ class ResourceFiles:
                 problems.add(problem)
             for problem in parsed.template_problems:
                 self.template_problems.add(problem)
+            # A record contains no errors, so an invalid file must be parsed every time to report them.
             if not (parsed.problems or parsed.template_problems):
                 to_cache[identities[path]] = parsed.record
         table.put_many(to_cache)

@@ -1,6 +1,15 @@
-"""Parse one file's resources and run the checks that need no other file.
+"""Parse one file's resources and run the checks that need no other file. The entry point is `parse_file`.
 
-These checks include the promotion fields that are reserved for later versions.
+A document's `apiVersion` decides how much of it can be parsed before Jinja templates are rendered:
+
+    gitops.nyl/v1           Environment, Policy, ...: the whole document
+    k8s.gitops.nyl/v1       Cluster, DeploymentTarget, ...: the whole document. ApplicationGroup: like a unit
+    k8s.nyl/v1              HelmChart, Kustomize, RemoteManifest: only the `kind`
+    components.k8s.nyl/v1   nothing
+    a unit's API group      the *envelope*, which is everything except `spec`. The spec is kept as text
+
+A Release may use `k8s.gitops.nyl/v1` or `k8s.nyl/v1`. Its envelope and `spec.inputs` are parsed. The file's
+record lists any unknown `apiVersion` as `foreign`, so that the caller can look for a driver.
 """
 
 import hashlib
@@ -60,6 +69,7 @@ _RESERVED_FIXES = {
 
 _WIDE_ENCODINGS = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
 _API_VERSION = re.compile(rb"""\n[ {"']*+apiVersion["']?\s*:\s*["']?([\w.-]+/[\w.-]+|[\w.-]*nyl\b)""")
+"""Matches `apiVersion: example.com/v1` in YAML or JSON, and `apiVersion: gitops.nyl` without its version."""
 _BUILT_IN_SUFFIXES = (b"gitops.nyl/v1", b"k8s.nyl/v1")
 """Every built-in API group ends in one of these."""
 
@@ -71,7 +81,7 @@ class ParsedFile(Struct, frozen=True):
     specs: Mapping[int, str]
     problems: tuple[NylError, ...]
     template_problems: tuple[NylError, ...] = ()
-    """The errors in EnvironmentTemplates, which must not stop a declared environment."""
+    """The errors in EnvironmentTemplates. They are kept separate, so that other environments still deploy."""
 
 
 def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
@@ -79,6 +89,7 @@ def parse_file(data: bytes, file: str, groups: frozenset[str]) -> ParsedFile:
     if is_pointer(data):  # The content is in Git LFS. The marker `POINTER` records that it could not be read.
         return ParsedFile(FileRecord(foreign=(POINTER,)), {}, ())
     if not _mentions_api_group(data, groups):
+        # `has_mistyped` finds a document that was meant for nyl, such as one with `apiVersion: gitop.nyl/v1`.
         return ParsedFile(FileRecord(foreign=_foreign_versions(data), has_mistyped=has_mistyped(data, groups)), {}, ())
     try:
         text = decode(data, file)
@@ -95,6 +106,7 @@ def _mentions_api_group(data: bytes, groups: frozenset[str]) -> bool:
     markers = (*_BUILT_IN_SUFFIXES, *(group.encode() for group in groups - BUILT_IN_GROUPS))
     if any(marker in plain for marker in markers):
         return True
+    # Recognize resources in UTF-16 and UTF-32 too, so that `decode` rejects the file instead of nyl ignoring it.
     if b"\0" not in data:
         return False
     wide = [marker.decode().encode(encoding) for marker in markers for encoding in _WIDE_ENCODINGS]
@@ -164,7 +176,7 @@ class _FileParser:
             self._parse_resource(document, KUBERNETES, static_kinds(), ("ApplicationGroup",))
 
     def _parse_bundled(self, document: RawDocument) -> None:
-        """Parse only a Release's literal part. Other bundle documents may be templates."""
+        """Parse a Release. The other kinds of `k8s.nyl/v1` may be templates, so only their `kind` is checked."""
         kind = self._kind(document)
         known = ("Release", "HelmChart", "Kustomize", "RemoteManifest")
         if kind == "Release":
@@ -173,7 +185,7 @@ class _FileParser:
             raise unknown_kind(kind, BUNDLES, known, Location(self._file, document.first_line()))
 
     def _kind(self, document: RawDocument) -> str | None:
-        """Return the literal kind. Flow mappings are parsed, because a text search could match a nested `kind`."""
+        """Return the document's kind, or None if it is missing or templated."""
         if document.is_flow:  # In a flow mapping, such as JSON, a text search could match a nested `kind`.
             try:
                 kind = parse_text(document.text, self._file, document.line).get("kind")
@@ -261,6 +273,7 @@ class _FileParser:
         )
 
     def _validate(self, value: Any, text: str, document: RawDocument, schema: Mapping[str, Any]) -> bool:
+        """Record the schema errors of `value`, which was parsed from `text`. Return whether it is valid."""
         errors = value_problems(value, self._file, DocumentLines(text, document.line), schema)
         self._problems.extend(errors)
         return not errors

@@ -1,6 +1,17 @@
-"""Find files that may declare a resource although discovery skips them or cannot read them.
+"""Find declarations that discovery skipped, so that nyl does not treat their resources as removed.
 
-Such a document may be invalid YAML or a template, so its envelope is matched as text.
+Suppose that a commit introduces a typo into a deployed unit:
+
+    apiVersion: units.gitop.nyl/v1
+    kind: Terraform
+    metadata: {name: database}
+
+Discovery ignores unknown API groups, so the unit would seem deleted. `has_mistyped` flags the file while it is parsed,
+and `skipped_documents` later describes the document for a message. Both look at the *envelope*: `apiVersion`, `kind`
+and `metadata`. They search the text, because the document may be invalid YAML or a Jinja template.
+
+A whole file can become unreadable too, for example by encryption. `encoding_problem`, `syntax_problem` and
+`content_size` help the caller to decide whether such a file may still contain a declaration.
 """
 
 import re
@@ -21,19 +32,23 @@ UNIT_KINDS = ("Command", "KubernetesPublication", "OciImage", "OpenTofu", "Terra
 
 _COMMENT = re.compile(r"(?<!\S)#.*")
 _BLOCK_SCALAR = re.compile(r"^([ -]*+).*: +[|>][-+\d]* *$")
+"""Matches a line such as `  - script: |`, and captures the text before its key."""
 _ROOT_VERSION = re.compile(r"^apiVersion:", re.MULTILINE)
 _FIELD = r"""(?<![\w./-])(?:%s)["']?[ \t]*[:=]\s*["']?([\w./-]++(?!["']?:)|\{\{)"""
+"""With `kind` for `%s`, captures `Command` in `kind: Command` or `"kind" = "Command"`, and `{{` in a template."""
 _MOVED_FROM_LIST = re.compile(r"""movedFrom["']?[ \t]*:\s*+(\[[^\]]*+|(?>(?:-[ \t].*+\s*+)+))""", re.IGNORECASE)
+"""Captures a renamed unit's previous names, in `movedFrom: [a, b]` or as `- a` lines."""
 _LAYOUT_FIX = "start each resource with `---`, then write `apiVersion`, `kind` and `metadata` as top-level keys"
 
 _SOPS = re.compile(rb"""(?:\bapiVersion|\bkind|\A\{\s*"data)["']?:\s*["']?ENC\[""")
+"""Matches an encrypted `apiVersion` or `kind`, or an encrypted `data` at the start of a JSON file."""
 _YAML_STRUCTURE = re.compile(r"""[\w"'}\]] *:(?:\s|["'{\[\d])|^\s*(?:- |[\[{]|null\b|~)""", re.MULTILINE)
 """Matches any sign of YAML or JSON: a key with its colon, a list item, an opening bracket or a null."""
 _POINTER_SIZE = re.compile(rb"^size (\d+)$", re.MULTILINE)
 
 
 def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterator[Unreadable]:
-    """Yield the documents that have an envelope but are not resources of the given API groups."""
+    """Yield the documents that look like resources, but that discovery skips when it reads the API `groups`."""
     for document in _unrecognized_documents(data, groups):
         versions, kinds = _versions_and_kinds(document)
         if _is_mistyped(document):
@@ -43,6 +58,7 @@ def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterato
         elif not kinds:
             continue
         elif _is_well_formed(document):
+            # Any object of an unknown API group may be the unit of a driver that is not installed.
             cause = UnreadableCause.DRIVER
             problem = f"no driver is installed for kind {kinds[0]} of {versions[0]}"
             fix = "install the driver's package, or correct `apiVersion`"
@@ -55,14 +71,14 @@ def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterato
 
 
 def has_mistyped(data: bytes, groups: frozenset[str]) -> bool:
-    """Return whether a file has a document with a mistyped nyl envelope. Most files need no scan."""
+    """Return whether a file has a document that was meant for nyl, but whose envelope nyl does not recognize."""
     if not any(hint.search(data) for hint in _mistyped_hints()):
         return False
     return any(_is_mistyped(document) for document in _unrecognized_documents(data, groups))
 
 
 def encoding_problem(data: bytes) -> str | None:
-    """Return why the content is not plain YAML or JSON, as a clause, or None. The syntax is not checked."""
+    """Return a clause such as "it is stored in Git LFS", or None for plain YAML or JSON, even with syntax errors."""
     if is_pointer(data):
         return "it is stored in Git LFS"
     if problem := text_problem(data):
@@ -75,11 +91,15 @@ def encoding_problem(data: bytes) -> str | None:
 
 
 def syntax_problem(data: bytes, before: bytes) -> str | None:
-    """Return why a text file no longer parses, or None. `before` is a version whose declarations were readable."""
+    """Return why a text file no longer parses, or None.
+
+    `before` is an earlier content of the file, which discovery could read. Only documents that differ are checked.
+    """
     unchanged = {document.text.strip() for document in split_documents(decode(before, ""))}
     for document in split_documents(decode(data, "")):
         if document.text.strip() in unchanged:
             continue
+        # Discovery has validated the documents of nyl's own API groups, which may be templates.
         if is_reserved(document.api_version() or ""):
             continue
         if not _parses(document):
@@ -98,13 +118,14 @@ def _unrecognized_documents(data: bytes, groups: frozenset[str]) -> Iterator[Raw
     text = data.decode("utf-8-sig", errors="replace").replace("\r\n", "\n").replace("\\/", "/")
     for document in split_documents(text):
         version = document.api_version()
+        # Discovery never parses a Component, and it accepts a `k8s.nyl/v1` document without a kind.
         is_ignored = version == COMPONENTS or (version == BUNDLES and _lacks_kind(document))
         if version not in groups or is_ignored:
             yield RawDocument("\n".join(_lines_without_free_text(document.text)), document.line, document.index)
 
 
 def _lacks_kind(document: RawDocument) -> bool:
-    """Return whether `kind` is missing. A templated kind is valid in a bundle."""
+    """Return whether `kind` is missing altogether. `kind: {{ name }}` is valid in a Release's files."""
     return document.kind() is None and not re.search(r"\bkind\W*\{[{%]", document.text)
 
 
@@ -128,7 +149,7 @@ def _versions_and_kinds(document: RawDocument) -> tuple[tuple[str, ...], tuple[s
 
 
 def _is_well_formed(document: RawDocument) -> bool:
-    """Return whether the document is a single object with an envelope. Nested envelopes are its data."""
+    """Return whether the document is one object with a top-level `apiVersion` and `kind`, whatever is nested in it."""
     has_envelope = bool(document.api_version()) and document.kind() not in (None, "List")
     return has_envelope and len(_ROOT_VERSION.findall(document.text)) <= 1
 
@@ -138,12 +159,15 @@ def _field_values(document: RawDocument, key: str) -> tuple[str, ...]:
 
 
 def _is_mistyped(document: RawDocument) -> bool:
+    """Return whether a document that discovery skipped was meant for nyl."""
     if document.api_version() == COMPONENTS:
         return False
     versions, kinds = _versions_and_kinds(document)
     has_metadata = "metadata" in document.text.lower()
     if any(map(_resembles_nyl, versions)):
+        # A mere mention of the API version, in a document that is not shaped like a resource, does not count.
         return has_metadata or document.api_version() is not None
+    # What remains is one of nyl's kinds without an API group, such as `kind: Terraform` with `apiVersion: v1`.
     if not has_metadata or not kinds or any(map(has_group, versions)):
         return False
     return kinds[0].lower() in _built_in_kinds()
@@ -151,6 +175,7 @@ def _is_mistyped(document: RawDocument) -> bool:
 
 @cache
 def _resembles_nyl(api_version: str) -> bool:
+    """Match rearranged words (`nyl.io/v1`), other versions of nyl's groups (`gitops.nyl/v2`), and typos."""
     words = set(re.split(r"[\W_]", api_version.lower()))
     is_rearranged = "nyl" in words and words <= {"nyl", "units", "gitops", "k8s", "io", "dev", "com", "v1"}
     return is_rearranged or is_reserved(api_version) or is_similar(api_version, BUILT_IN_GROUPS)
@@ -174,6 +199,7 @@ def _diagnose(document: RawDocument) -> tuple[str, str]:
 
 
 def _names_and_labels(document: RawDocument) -> tuple[tuple[str, ...], Mapping[str, str] | None]:
+    """Return the names that the resource may have or have had, and its labels, or None if those are unknown."""
     listed = (name for items in _MOVED_FROM_LIST.findall(document.text) for name in re.findall(r"\w[\w-]*", items))
     metadata = _metadata(document)
     previous = (*_field_values(document, "movedFrom"), *listed)
@@ -203,6 +229,7 @@ def _mistyped_hints() -> tuple[re.Pattern[bytes], ...]:
 
 
 def _parses(document: RawDocument) -> bool:
+    """Return whether the document is a YAML mapping, list or null. A resource's `spec` may still be a template."""
     import yaml
 
     text = document.text

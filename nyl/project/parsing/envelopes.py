@@ -1,8 +1,14 @@
-"""Split files into documents, and unit documents into a literal envelope and a spec template.
+"""Split files into documents, and a unit's document into its envelope and its spec, before Jinja renders the spec.
 
-As in YAML, a line that starts with `---` or `...` ends a document, even inside a template. A block mapping is split at
-its unindented keys. A flow mapping, such as JSON, has none: it must be valid YAML before rendering, and the text of its
-`spec` value is the template. A template's YAML comments and aliases are edited here too, before it is rendered.
+    apiVersion: units.gitops.nyl/v1     the *envelope* is everything except `spec`, and has no template tags
+    kind: Command
+    metadata: {name: web}
+    spec:                               the spec is a template, and need not be valid YAML until it is rendered
+      command: {{ values.command }}
+
+Call `decode`, `split_documents` and `split_unit` in that order. As in YAML, a line that starts with `---` or `...` ends
+a document, even inside a template. A document is split at its unindented keys. A flow mapping, such as JSON, has no
+such keys, so the YAML parser locates its `spec`, and it must be valid YAML before rendering.
 """
 
 import re
@@ -19,17 +25,24 @@ from nyl.project.parsing.values import parse_text
 _KEY = re.compile(
     r"""(?:"((?:[^"\\]|\\.)*)"|'((?:[^']|'')*)'|([^\s#\-?:,\[\]{}&*!|>'"%@`][^#:\n]*?))[ \t]*:(?=\s|$)(.*)"""
 )
+"""Captures a line's double-quoted, single-quoted or plain key, and the text after the colon."""
 _SCALAR = re.compile(r"""\s+(?:[&!]\S*\s+)*(?:"([^"\\]*)"|'([^']*)'|([^\s#&*!|>'"%@`{\[][^\s]*))[ \t]*(?:#.*)?$""")
+"""Captures a quoted or one-word value, such as `Command` in ` &anchor Command  # comment`."""
 _FLOW_START = re.compile(r"\{(?![%#{])")
 """Matches a `{` that does not open a Jinja tag."""
 _SEPARATOR = re.compile(r"^(?:---|\.\.\.)(?=\s|$).*$", re.MULTILINE)
 _TAG_START = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
 """Matches the start of a Jinja tag, but not the shell's `${#name}`."""
 _FLOW_VALUE = r"""["']?%s["']?\s*:\s*["']?([^\s"',}]+)"""
+"""With `kind` for `%s`, captures `Command` in `{"kind": "Command"}`."""
 
-# The text of these blocks may end up anywhere, so a `#` in them need not start a comment.
 _CAPTURED = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
+"""Matches a whole block such as `{% macro %}...{% endmacro %}`.
+
+Its text may be inserted anywhere, so a `#` in it need not start a YAML comment.
+"""
 _STATEMENT = re.compile(rf"{_CAPTURED}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
+"""Matches a `_CAPTURED` block, any other `{% ... %}`, or a Jinja comment."""
 _EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
 _ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
 
@@ -117,6 +130,7 @@ def split_documents(text: str) -> list[RawDocument]:
         if separator is None:
             break
         line += body.count("\n")
+        # The rest of a `---` line belongs to the next document, but the rest of a `...` line does not.
         start = separator.start() + len("---")
         if text.startswith("...", separator.start()):
             start = separator.end()
@@ -161,7 +175,7 @@ def has_template_tags(text: str) -> bool:
 
 
 def has_active_tags(text: str) -> bool:
-    """Return whether the text contains a Jinja tag other than a commented-out expression."""
+    """Like `has_template_tags`, but ignore an expression in a YAML comment, as in `size: 1  # {{ values.size }}`."""
     if not has_template_tags(text):
         return False
 
@@ -169,7 +183,7 @@ def has_active_tags(text: str) -> bool:
 
 
 def without_commented_expressions(text: str) -> str:
-    """Remove each `{{ ... }}` from the YAML comments. Statements and line numbers are preserved."""
+    """Remove each `{{ ... }}` from the YAML comments. Any `{% ... %}` and the line numbers are preserved."""
     return _replace_spans(text, "comment", lambda comment: _ANY_TAG.sub(_drop_expression, comment))
 
 
@@ -254,10 +268,16 @@ def _inline_aliases(spec: str, envelope: str) -> str:
 
 
 def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
+    """Apply `replace` to each YAML "comment" or "alias" in a template, as `kind` selects.
+
+    The YAML scanner does not know Jinja, so it reads a copy in which each tag is masked by as many other characters.
+    The offsets that it reports are therefore valid in `text`.
+    """
     masked = _EXPRESSION.sub(_mask_expression, _STATEMENT.sub(_mask_statement, text))
     parts = []
     position = 0
     for span in scan_spans(masked):
+        # A block scalar's span starts with its header, which may have a comment, as in `script: |  # comment`.
         if span.kind == kind or (span.kind == "block" and kind == "comment"):
             first_line = text[span.start : span.end].partition("\n")[0]
             parts += [text[position : span.start], replace(first_line)]
@@ -266,7 +286,7 @@ def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
 
 
 def _mask_expression(tag: re.Match[str]) -> str:
-    """Mask an expression as a word. At the start of a line, it may supply its own indentation."""
+    """Replace `{{ a }}` with `xxxxxxx`, a plain scalar."""
     width = len(tag[0])
     starts_line = tag.string.endswith("\n", 0, tag.start())
     if starts_line:  # The expression may supply its own indentation, so the mask is indented too.
@@ -275,7 +295,7 @@ def _mask_expression(tag: re.Match[str]) -> str:
 
 
 def _mask_statement(tag: re.Match[str]) -> str:
-    """Blank a statement, without turning an adjacent `#` into a comment."""
+    """Replace `{% ... %}` with spaces. Before a `#`, use `x` instead, because ` #` would start a YAML comment."""
     filler = "x" if tag.string.startswith("#", tag.end()) else " "
     return re.sub(".", filler, tag[0])
 

@@ -1,6 +1,17 @@
-"""Extract a Release's literal part: the envelope and `spec.inputs`, which are needed before rendering.
+"""Read the parts of a Release that nyl needs before Jinja renders it.
 
-The rest of the spec may be a template. It is blanked instead of removed, to preserve line numbers.
+    apiVersion: k8s.nyl/v1          kept: the *envelope*, which is everything except `spec`
+    kind: Release                   kept
+    metadata: {name: web}           kept
+    spec:                           kept
+      inputs:                       kept
+        image: {type: string}       kept
+    {% if values.monitoring %}      blanked
+      include: [alerts.yaml]        blanked
+    {% endif %}                     blanked
+
+`literal_part` returns the kept lines, which must have no template tags. It blanks the others to preserve line numbers.
+If the spec has no template tags, all of it is kept. `read_release` parses and validates the result.
 """
 
 import re
@@ -59,7 +70,7 @@ def _without_inputs(spec: Any) -> Any:
 
 
 def literal_part(document: RawDocument, file: str) -> str:
-    """Return a Release's literal text, which may be invalid YAML. Leading and trailing tag lines are blanked.
+    """Return a Release's text with its templated lines blanked. The result may still be invalid YAML.
 
     Raises NYL-RESOURCE-INVALID for a template tag in the envelope, NYL-RELEASE-INPUTS for a templated or duplicate
     `spec.inputs`, and NYL-YAML-INVALID for an invalid flow mapping.
@@ -82,6 +93,10 @@ def literal_part(document: RawDocument, file: str) -> str:
 
 
 def _without_outer_tags(document: RawDocument) -> RawDocument:
+    """Blank the `{% ... %}` and `{# ... #}` lines before the first and after the last line of YAML.
+
+    Such a line may belong to another document of the file, like an `{% if %}` just before the next `---`.
+    """
     lines = document.text.split("\n")
     numbers = range(len(lines))
     for order in (numbers, reversed(numbers)):
@@ -119,7 +134,7 @@ def _contains_tags(value: object) -> bool:
 
 
 def _inputs_block(lines: list[str], file: str, first_line: int) -> range:
-    """Return the line range of `inputs:` in a spec, which is empty if there are no inputs."""
+    """Return the indexes of the `inputs:` block in a spec's `lines`. `first_line` is the file's line of `spec:`."""
     yaml_lines = [index for index in range(1, len(lines)) if _is_yaml(lines[index])]
     if not yaml_lines:
         return range(0)
@@ -139,6 +154,7 @@ def _inputs_block(lines: list[str], file: str, first_line: int) -> range:
     _check_unconditional(lines[:start], Location(file, first_line + start))
     later_fields = (index for index in yaml_lines if index > start and _indentation(lines[index]) <= indentation)
     next_field = next(later_fields, len(lines))
+    # The block ends with its last nested line. An `{% if %}` between that and the next field is not part of it.
     nested = [index for index in range(start + 1, next_field) if _is_nested(lines[index], indentation)]
     last = max(nested, default=start)
     for number in range(start, last + 1):

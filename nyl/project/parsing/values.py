@@ -1,6 +1,10 @@
 """Parse documents, validate them against the resource JSON Schemas, and report errors with file and line.
 
-`nyl schema` prints the same schemas.
+    value = parse_text(text, file, line)
+    errors = value_problems(value, file, DocumentLines(text, line), resource_schema("Environment"))
+
+A unit has two schemas, because its spec is a Jinja template. `envelope_schema` checks everything except the spec when
+the file is read, and `spec_schema` checks the spec after rendering. `schema_of` combines them for `nyl schema`.
 """
 
 import json
@@ -22,6 +26,7 @@ from nyl.project.units import UnitKind, UnitKinds
 if TYPE_CHECKING:
     from nyl.core.schemas import SchemaProblem
 
+# These tables map each kind to the name of its file in `nyl/project/schemas`.
 _RESOURCE_FILES = {
     "Environment": "environment",
     "EnvironmentGroup": "environment-group",
@@ -43,6 +48,10 @@ _BUNDLE_FILES = {
     "RemoteManifest": "remote-manifest",
     "Component": "component",
 }
+"""The documents in a Release's bundle, which is its own file and those that it includes.
+
+`Component` is only the name of a schema. In a Component, the field `kind` specifies a chart.
+"""
 
 NOT_A_MAPPING = "the document must be a single YAML mapping"
 DURATION_FIX = "write a duration such as `90s`, `10m`, `1h30m` or `7d`"
@@ -52,15 +61,17 @@ _VALIDATORS: dict[int, Any] = {}
 
 
 class ValidatedResource(Struct, frozen=True):
-    """The resource being validated. `phrase` is its name in messages, such as `Environment dev`."""
+    """The resource that validation errors are about."""
 
     phrase: str
+    """The resource's name in messages, such as `Environment dev`."""
     file: str
     line_of: Callable[[str], int]
+    """Maps a JSON pointer to a line in `file`."""
     unit: str | None = None
     environment: str | None = None
     root: str = ""
-    """The JSON pointer that error pointers are relative to."""
+    """The part that is validated, such as `/spec`, or "" for the whole resource. Error pointers are relative to it."""
 
     @property
     def kind(self) -> str:
@@ -75,14 +86,17 @@ class ValidatedResource(Struct, frozen=True):
 
 
 def parse_text(text: str, file: str, line: int, text_fields: Collection[tuple[str, ...]] = ()) -> dict[str, Any]:
-    """Parse a document that starts at `line` of `file` as a mapping. Raises NYL-YAML-INVALID."""
+    """Parse a document that starts at `line` of `file` as a mapping. Raises NYL-YAML-INVALID.
+
+    The entries of `text_fields` remain strings. With `("spec", "command")`, so does `0755` in `[chmod, 0755, run.sh]`.
+    """
     from nyl.core.yaml.io import load_documents
 
     data = text.encode()
     try:
         documents = load_documents(data, file, text_fields=text_fields)
     except NylError:
-        # Raise again with the line number in the file.
+        # Parse again after leading newlines, so that the error has the line number in the file.
         load_documents(b"\n" * (line - 1) + data, file, text_fields=text_fields)
         raise
     if len(documents) == 1 and isinstance(documents[0].value, dict):
@@ -124,7 +138,10 @@ def rendered_schema(kind: str) -> Mapping[str, Any]:
 
 
 def shared_fields() -> frozenset[str]:
-    """Return the spec fields that no kind may define. A driver may predate the newer ones, so its own field wins."""
+    """Return the spec fields that all units have, and that a driver therefore must not define.
+
+    `attestations` and `forwardOnly` were added later. A driver may already have such a field, which keeps its meaning.
+    """
     return frozenset(_load_schema("unit-common")["properties"]) - {"attestations", "forwardOnly"}
 
 
@@ -171,7 +188,7 @@ def spec_schema(kind: UnitKind) -> Mapping[str, Any]:
 
 
 def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], place: Location) -> NylError:
-    """Return the error for a kind that does not exist in its API group."""
+    """Return the error for a kind that is not among the `known` kinds of its API group."""
     problem = f"unknown kind `{kind}`" if isinstance(kind, str) else "missing or invalid `kind`"
     message = f"{place}: {problem} for API version {api_version}."
     if not known:
@@ -179,6 +196,7 @@ def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], place: 
     elif expected := _api_version_of(kind):
         fix = f"use `apiVersion: {expected}` for this kind"
     elif api_version == RESOURCES and nearest(str(kind), known) is None:
+        # The kind is not a typo of a known one, so it may be a unit with the wrong `apiVersion`.
         fix = f"use `apiVersion: {UNITS}` for a unit, or {suggest(str(kind), known, 'kind')}"
     else:
         fix = suggest(str(kind), known, "kind")
@@ -205,6 +223,7 @@ def unknown_group_fix(kind: str, api_version: str) -> str:
     closest = nearest(api_version, BUILT_IN_GROUPS)
     expected = _api_version_of(kind)
     if not expected:
+        # `_api_version_of` knows every kind of `k8s.nyl/v1`, so that group would be the wrong suggestion here.
         expected = closest if closest and closest != BUNDLES else UNITS
     return f"write `apiVersion: {expected}`, or use another API group if the document is not meant for nyl"
 
@@ -331,12 +350,14 @@ def _validator(schema: Mapping[str, Any]) -> Any:
 
 
 def _fix(problem: "SchemaProblem", subject: ValidatedResource) -> str:
-    """Prefer what only nyl knows to the fix from the schema. A unit's `spec` and envelope have separate schemas."""
+    """Return specific advice for a common mistake, or else the validator's generic fix."""
     parent, _, name = (subject.root + problem.pointer).rpartition("/")
     if problem.pointer == "/timeout":
         return DURATION_FIX
+    # `resource_display_name` calls a document without a kind "resource".
     if subject.kind == "resource" and problem.required_field == "kind":
         return "add the kind, such as `kind: Command`"
+    # A unit's spec and envelope have separate schemas, so the validator cannot see that a field belongs in the other.
     if problem.is_unknown_field and parent == "/spec" and name in ("name", "labels", "annotations"):
         return "move it under `metadata`"
     if not parent and problem.suggests_removal:

@@ -1,7 +1,13 @@
 """Derive the JSON Schemas for editors from those that nyl validates with.
 
-nyl validates a resource after templating, and an editor before. The result uses draft 7, the newest draft that both
-Taplo and older YAML language servers implement.
+nyl validates a resource after templating, and an editor before. Where nyl requires a number, an editor may see:
+
+    "{{ values.port }}"                           a template
+    {fromUnit: {unit: database, output: port}}    a *reference*, in a field that allows one
+
+`resources_schema` therefore passes each schema through `_Converter`, which adds these alternatives.
+`configuration_schema` describes nyl.toml. Both use draft 7, the newest draft that both Taplo (for TOML) and older YAML
+language servers implement.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -48,6 +54,7 @@ _REFERENCE_FIELDS = {
 _ENVIRONMENT_VALUES = ("/spec/values", "/spec/defaults/values")
 _DATA = {"$ref": "#/definitions/data"}
 _MISSPELT_KEY = "^(?!fromUnit$)f(rom|orm)[_-]?[Uu][nit]{2,4}s?$"
+"""Matches a near miss of `fromUnit`, such as `formUnit` or `from_unit`."""
 _UNIT_REFERENCE = {
     "type": "object",
     "required": ["unit"],
@@ -83,14 +90,18 @@ _BASE_DEFINITIONS: Mapping[str, Schema] = {
 
 
 class _Position(Struct, frozen=True):
-    """A location in a resource, with the pointers of the fields that accept more than their schema."""
+    """The field that is being converted, and the rules of its resource. Fields are given as JSON pointers."""
 
     definitions: Mapping[str, Any]
+    """The `$defs` of the original schema."""
     templates: tuple[str, ...] = ()
+    """The fields that may contain templates. "" is the whole document."""
     references: tuple[str, ...] = ()
+    """The fields that may contain references."""
     texts: tuple[str, ...] = ()
-    """Fields in which nyl reads any scalar as a string."""
+    """The fields in which nyl reads any scalar as a string."""
     pointer: str = ""
+    """The current field."""
     followed_refs: tuple[str, ...] = ()
     """The `$ref` values that led here."""
 
@@ -156,7 +167,7 @@ def _unit_schema(unit: UnitKind, defaults: Collection[str], converter: "_Convert
     schema = unit_schema(unit)
     spec = dict(schema["properties"]["spec"])
     spec["required"] = [name for name in spec["required"] if name not in defaults]
-    # nyl parses the timeout after it has validated the spec.
+    # nyl's schema has no pattern for the timeout, because nyl parses it after validating the spec.
     spec["properties"] = {**spec["properties"], "timeout": {**spec["properties"]["timeout"], **_DURATION}}
     references = tuple(f"/spec{field}" for field in (*COMMON_REFERENCE_FIELDS, *unit.reference_fields))
     texts = tuple(join("", *path) for path in text_fields(unit.kind))
@@ -187,13 +198,17 @@ def _description(schema: Any) -> Schema:
 
 
 class _Converter:
-    """Converts schemas of draft 2020-12. Unknown keywords are dropped, so they cannot cause false errors."""
+    """Converts schemas from draft 2020-12 to draft 7, and collects the `definitions` that the results refer to.
+
+    Start with `convert`, which calls `_convert_field` for each property and item. That converts the field's schema
+    in turn, and adds the alternatives. Unknown keywords are dropped, so they cannot cause false errors.
+    """
 
     def __init__(self) -> None:
         self.definitions: dict[str, Schema] = dict(_BASE_DEFINITIONS)
 
     def share(self, name: str, schema: Any) -> Any:
-        """Return a small schema, or a reference to the definition of a large one."""
+        """Return a small schema unchanged. Add a large one to `definitions`, and return a `$ref` to it."""
         if len(dumps(schema)) < _SHARED_SIZE:
             return schema
         stem = "".join(filter(str.isalnum, name.encode("ascii", "ignore").decode())) or "field"
@@ -215,6 +230,7 @@ class _Converter:
             result["dependencies"] = schema["dependentRequired"]
         result |= self._children(schema, position) | self._combinations(schema, position)
         target = self._resolve_ref(schema.get("$ref", ""), position)
+        # Merge the two schemas, unless one would overwrite a keyword of the other.
         if isinstance(target, dict) and (target.keys() & result.keys()) <= {"description"}:
             return target | result
         return {**result, "allOf": [target, *result.get("allOf", ())]}
