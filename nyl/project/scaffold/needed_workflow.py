@@ -50,15 +50,15 @@ def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkf
 
 def called_permissions(files: Mapping[str, bytes], name: str, setting: Location) -> dict[str, str]:
     """Return the permissions that a workflow's caller needs. Raises NYL-WORKFLOW-NEEDS with every necessary edit."""
-    own = _own_workflows(files)
+    own = _team_workflows(files)
     if name not in own:
         message = f"`github.needs` refers to {name}, which is not one of your workflows in {_DIRECTORY}."
         fix = f"remove the setting, or correct it: {suggest(name, own, 'workflow')}"
         raise NylError(Code.WORKFLOW_NEEDS, message, fix, location=setting)
-    edits = list[Diagnostic]()
-    permissions = _CallCheck(own, (name,), edits).run(None)
-    if edits:
-        ordered = sorted(dict.fromkeys(edits), key=_position)
+    problems = list[Diagnostic]()
+    permissions = _CallCheck(own, (name,), problems).run(caller=None)
+    if problems:
+        ordered = sorted(dict.fromkeys(problems), key=_position)
         raise NylErrors(NylError(each.code, each.message, each.fix, location=each.location) for each in ordered)
     return permissions
 
@@ -66,9 +66,13 @@ def called_permissions(files: Mapping[str, bytes], name: str, setting: Location)
 def call_errors(files: Mapping[str, bytes], project: Project) -> tuple[Diagnostic, ...]:
     """Return the reasons why a merge would start no deployment, or would not wait for `github.needs`."""
     reconcile = files.get(RECONCILE_WORKFLOW)
-    if reconcile is None or not (project.config.github.needs or NEEDED_JOB.encode() in reconcile):
+    if reconcile is None:
         return ()
-    if generation_options(files).directory != (project.folder or "."):
+    has_call = NEEDED_JOB.encode() in reconcile
+    if not (project.config.github.needs or has_call):
+        return ()
+    is_for_another_project = generation_options(files).directory != (project.folder or ".")
+    if is_for_another_project:
         return ()
     try:
         needed = needed_workflow(files, project)
@@ -83,22 +87,23 @@ def call_errors(files: Mapping[str, bytes], project: Project) -> tuple[Diagnosti
 
 def push_workflows(files: Mapping[str, bytes]) -> Iterator[str]:
     """Yield the file names of the team's workflows that run when a branch is pushed."""
-    for name, content in _own_workflows(files).items():
+    for name, content in _team_workflows(files).items():
         with suppress(yaml.YAMLError):
             events = _at(yaml.compose(content, _LOADER), "on")
             filters = {key.removesuffix("-ignore") for key in _names(_at(events, "push"))}
-            if "push" in _names(events) and ("branches" in filters or "tags" not in filters):
+            is_only_for_tags = "tags" in filters and "branches" not in filters
+            if "push" in _names(events) and not is_only_for_tags:
                 yield name
 
 
 def _outdated_reason(
-    needed: NeededWorkflow | None, generated: NeededWorkflow | None, approval: Mapping[str, str] | None
+    needed: NeededWorkflow | None, generated: NeededWorkflow | None, approve_grants: Mapping[str, str] | None
 ) -> str | None:
     if needed is None:
         return f"nyl-reconcile still calls {generated.name}, but `github.needs` is not set." if generated else None
     if generated is None or generated.name != needed.name:
         return f"nyl-reconcile does not call {needed.name} yet, so deployments would not wait for it."
-    approval_lacks_some = approval is not None and _exceeding(needed.permissions, approval)
+    approval_lacks_some = approve_grants is not None and _missing_permissions(needed.permissions, approve_grants)
     if generated.permissions != needed.permissions or approval_lacks_some:
         return f"The permissions of {needed.name} differ from those that nyl-reconcile and nyl-approve pass to it."
     if generated.promoted != needed.promoted:
@@ -109,10 +114,10 @@ def _outdated_reason(
 class _CallCheck:
     """Checks the last workflow of a chain of calls and the local workflows that it calls, and adds to `edits`."""
 
-    def __init__(self, workflows: Mapping[str, bytes], chain: tuple[str, ...], edits: list[Diagnostic]) -> None:
+    def __init__(self, workflows: Mapping[str, bytes], chain: tuple[str, ...], problems: list[Diagnostic]) -> None:
         self._workflows = workflows
         self._chain = chain
-        self._edits = edits
+        self._problems = problems
         self._name = chain[-1]
 
     def run(self, caller: Node | None) -> dict[str, str]:
@@ -177,13 +182,13 @@ class _CallCheck:
         others = [event for event in _names(_at(workflow, "on")) if event not in _CALLING_EVENTS] or ["pull_request"]
         replacement = " && ".join(f"github.event_name != '{event}'" for event in others)
         for key, value in _entries(mapping):
-            if _text(key) == "cancel-in-progress":  # this replacement would cancel deployments
+            if _text(key) == "cancel-in-progress":  # there, the suggested replacement would cancel deployments
                 continue
             expressions = [_text(value)] if _text(key) == "if" else _EXPRESSION.findall(_text(value))
             for test in (test for expression in expressions for test in _push_only_tests(expression)):
                 message = f"`{test}` is false in an approval, which could then skip a job that failed after the merge."
                 fix = f"replace it with `{replacement}`"
-                if test.endswith("event_name)"):
+                if test.endswith("event_name)"):  # contains(LIST, github.event_name)
                     fix = "add `workflow_dispatch` to its list"
                 self._add(self._line_of(test, value), message, fix)
 
@@ -205,7 +210,7 @@ class _CallCheck:
 
     def _check_nested_call(self, job: Node, workflow: Node) -> None:
         uses = _text(_at(job, "uses"))
-        if not uses.startswith(("./", "$/")):
+        if not uses.startswith(("./", "$/")):  # GitHub's two prefixes for a path in the same repository
             return
         name = uses.partition("/")[2].removeprefix(f"{_DIRECTORY}/")
         line = _key_line(job, "uses")
@@ -213,9 +218,9 @@ class _CallCheck:
             problem = "the calls would form a cycle" if name in self._chain else "it is not one of your workflows"
             self._add(line, f"Cannot call {uses}: {problem}.", "correct the path, or remove the job")
             return
-        requested = _CallCheck(self._workflows, (*self._chain, name), self._edits).run(job)
+        requested = _CallCheck(self._workflows, (*self._chain, name), self._problems).run(job)
         granted = _at(job, "permissions") or _at(workflow, "permissions")
-        if missing := _exceeding(requested, self._permissions(granted)):
+        if missing := _missing_permissions(requested, self._permissions(granted)):
             message = f"{name} requests permissions that this job does not declare."
             self._add(line, message, f"add {enumerated(missing)} to the job's `permissions`")
 
@@ -251,15 +256,15 @@ class _CallCheck:
 
     def _add(self, line: int, message: str, fix: str) -> None:
         location = Location(f"{_DIRECTORY}/{self._name}", line)
-        self._edits.append(Diagnostic(Code.WORKFLOW_NEEDS, message, fix, location=location))
+        self._problems.append(Diagnostic(Code.WORKFLOW_NEEDS, message, fix, location=location))
 
 
 def _push_only_tests(expression: str) -> list[str]:
     """Return an expression's tests of the event that pass for a push, unless another one admits a manual run."""
     tests = _EVENT_TEST.findall(expression)
-    if any(_passes(test, "workflow_dispatch") and not _passes(test, "push") for test in tests):
+    if any(_is_true_for(test, "workflow_dispatch") and not _is_true_for(test, "push") for test in tests):
         return []
-    return [test for test in tests if _passes(test, "push") and not _passes(test, "workflow_dispatch")]
+    return [test for test in tests if _is_true_for(test, "push") and not _is_true_for(test, "workflow_dispatch")]
 
 
 def _is_true_in_a_deployment(value: Node | None) -> bool:
@@ -267,27 +272,28 @@ def _is_true_in_a_deployment(value: Node | None) -> bool:
     for alternative in _text(value).strip("${} \n").split("||"):
         terms = [term.strip() for term in alternative.split("&&")]
         for event in ("push", "workflow_dispatch"):
-            if all(_EVENT_TEST.fullmatch(term) and _passes(term, event) for term in terms):
+            if all(_EVENT_TEST.fullmatch(term) and _is_true_for(term, event) for term in terms):
                 return True
     return _is_true(value)
 
 
-def _passes(test: str, event: str) -> bool:
+def _is_true_for(test: str, event: str) -> bool:
+    """Evaluate a match of `_EVENT_TEST`, such as `github.event_name != 'push'`, for an event."""
     is_listed = event in re.findall(r"\w+", test.lower())
     return not is_listed if "!=" in test else is_listed
 
 
-def _exceeding(requested: Mapping[str, str], granted: Mapping[str, str]) -> list[str]:
+def _missing_permissions(requested: Mapping[str, str], granted: Mapping[str, str]) -> list[str]:
     return [f"`{scope}: {level}`" for scope, level in requested.items() if granted.get(scope) not in (level, "write")]
 
 
-def _own_workflows(files: Mapping[str, bytes]) -> dict[str, bytes]:
+def _team_workflows(files: Mapping[str, bytes]) -> dict[str, bytes]:
     paths = (PurePosixPath(path) for path in files if path not in WORKFLOWS)
     return {path.name: files[str(path)] for path in paths if str(path.parent) == _DIRECTORY}
 
 
-def _position(edit: Diagnostic) -> tuple[str, int]:
-    return (edit.location.file, edit.location.line or 0) if edit.location else ("", 0)
+def _position(problem: Diagnostic) -> tuple[str, int]:
+    return (problem.location.file, problem.location.line or 0) if problem.location else ("", 0)
 
 
 def _mappings(root: Node) -> Iterator[Node]:

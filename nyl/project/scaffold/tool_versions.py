@@ -20,6 +20,7 @@ from nyl.project.files.version_managers import selected_versions
 TESTED_VERSIONS = {"OpenTofu": "1.11.5", "Terraform": "1.15.5", "Terragrunt": "1.0.6"}
 """The releases that nyl is tested with. A workstation's release may be too old for the modules."""
 EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+[\w.+-]*")
+_ALL_RELEASES = VersionRange()
 _Spec = Mapping[str, object]
 
 
@@ -45,33 +46,34 @@ def choose_versions(
     The `preferred` versions take precedence over the repository's version files.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
-    pins = [*preferred, *_pins(kind, [spec for _, spec in specs], folder, read)]
-    pin = pins[0] if pins else ""
-    exact = set()
-    ranges = []
+    candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]
+    selected = candidates[0] if candidates else ""
+    exact_versions = set()
+    unit_ranges = []
     for name, spec in specs:
-        read_module = module_reader(kind, spec, folder, read, pin)
+        read_module = module_reader(kind, spec, folder, read, selected)
         version = required_version(kind, spec, folder, read_module, files_in)
         if EXACT_VERSION.fullmatch(version):
-            exact.add(version)
+            exact_versions.add(version)
         elif has_enabled_unit and not spec.get("enabled", True):
-            # An abandoned module accepts any version, so that it cannot downgrade the others.
-            ranges.append((name, VersionRange()))
+            unit_ranges.append((name, _ALL_RELEASES))
         else:
-            ranges.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
-    versions = sorted(exact, key=_release_order)
-    if versions and not ranges:
-        return ToolVersions(versions, ())
-    common = _common_range([accepted for _, accepted in ranges], pin)
+            unit_ranges.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
+    oldest_first = sorted(exact_versions, key=_release_order)
+    if oldest_first and not unit_ranges:
+        return ToolVersions(oldest_first, ())
+
+    common = _common_range([accepted for _, accepted in unit_ranges], selected)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
-    default = _default_version(kind, [*pins, *versions[-1:]], common)
-    rejecting = {name for name, accepted in ranges if accepted and not accepted & common}
-    return ToolVersions([*(version for version in versions if version != default), default], sorted(rejecting))
+    default = _default_version(kind, [*candidates, *oldest_first[-1:]], common)
+    others = [version for version in oldest_first if version != default]
+    rejecting = {name for name, accepted in unit_ranges if accepted and not accepted & common}
+    return ToolVersions([*others, default], sorted(rejecting))
 
 
 def selected_version(kind: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> str:
     """Return the release or series that the version files select for all these units, or ''."""
-    return next(iter(_pins(kind, specs, folder, read)), "")
+    return next(iter(_selected_for_all(kind, specs, folder, read)), "")
 
 
 def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected: str) -> ReadFile:
@@ -84,7 +86,8 @@ def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected:
         return read
     own_file = nearest_version_file(kind, module_directory(spec, folder) or "", read)
     version = own_file.version if own_file else selected
-    if not version or _releases(version) & VersionRange.parse("< 1.12"):
+    may_obey_tf_files = not version or _releases(version) & VersionRange.parse("< 1.12")
+    if may_obey_tf_files:
         return read
 
     def read_module(path: str) -> bytes | None:
@@ -100,12 +103,13 @@ def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, pref
     """Return the release for these Terragrunt units. Its step downloads one file, so it cannot take a range."""
     tested = TESTED_VERSIONS["Terragrunt"]
     supported = VersionRange.parse(">= 1.0")
-    pins = [*preferred, *_pins("Terragrunt", specs, folder, read)]
-    pin = next((each for each in pins if _releases(each) & supported), tested)
-    if EXACT_VERSION.fullmatch(pin):
-        return pin
-    first_release = pin + ".0" * (2 - pin.count("."))
-    return tested if tested in _releases(pin) else first_release
+    candidates = [*preferred, *_selected_for_all("Terragrunt", specs, folder, read)]
+    selected = next((version for version in candidates if _releases(version) & supported), tested)
+    if EXACT_VERSION.fullmatch(selected):
+        return selected
+    if tested in _releases(selected):
+        return tested
+    return selected + ".0" * (2 - selected.count("."))  # the series' first release: `1.2` becomes `1.2.0`
 
 
 def version_scalar(version: str) -> str:
@@ -113,16 +117,18 @@ def version_scalar(version: str) -> str:
     return f'"{version}"' if re.search("[<>|]", version) else version
 
 
-def _pins(tool: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> list[str]:
-    """Return the versions that are selected for every module or for the project, the nearest first."""
-    active = [spec for spec in specs if spec.get("enabled", True)] or specs
-    modules = sorted({directory for spec in active if (directory := module_directory(spec, folder)) is not None})
-    first, *others = (_module_pins(tool, PurePosixPath(module), folder, read) for module in modules or [folder])
-    return [version for version in first if all(version in pins for pins in others)]
+def _selected_for_all(tool: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> list[str]:
+    """Return the versions that the version files select for every unit's module, the nearest file's first."""
+    relevant = [spec for spec in specs if spec.get("enabled", True)] or specs
+    directories = (module_directory(spec, folder) for spec in relevant)
+    local_modules = sorted({directory for directory in directories if directory is not None}) or [folder]
+    first, *others = (_selected_for_module(tool, PurePosixPath(module), folder, read) for module in local_modules)
+    return [version for version in first if all(version in selected for selected in others)]
 
 
-def _module_pins(tool: str, module: PurePosixPath, folder: str, read: ReadFile) -> list[str]:
-    directories = [str(each) for each in (module, *module.parents) if each.name]
+def _selected_for_module(tool: str, module: PurePosixPath, folder: str, read: ReadFile) -> list[str]:
+    """Search the module's directory and its parents, then the project's, and last the repository root, which is ''."""
+    directories = [str(directory) for directory in (module, *module.parents) if directory.name]
     return list(selected_versions(tool, dict.fromkeys([*directories, folder, ""]), read))
 
 
@@ -140,14 +146,15 @@ def _releases(version: str) -> VersionRange:
     return VersionRange.parse(version if EXACT_VERSION.fullmatch(version) else f"~> {version}.0")
 
 
-def _common_range(ranges: Collection[VersionRange], pinned: str) -> VersionRange:
+def _common_range(ranges: Collection[VersionRange], selected: str) -> VersionRange:
     """Return the releases in all ranges. If there are none, the pinned version or else the newer ranges prevail."""
-    common = VersionRange()  # It starts with all releases. A range without any is false.
-    for accepted in sorted(filter(None, ranges), key=lambda each: each.end, reverse=True):
+    common = _ALL_RELEASES
+    non_empty = filter(None, ranges)
+    for accepted in sorted(non_empty, key=lambda releases: releases.end, reverse=True):
         if common & accepted:
             common &= accepted
-        elif pinned:
-            return _releases(pinned)
+        elif selected:
+            return _releases(selected)
     return common
 
 

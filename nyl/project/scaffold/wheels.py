@@ -20,12 +20,11 @@ def pack_wheel(version: str, metadata: Mapping[str, bytes], *, compress: bool) -
     `metadata` has the `.dist-info` files by relative path, except `WHEEL` and `RECORD`.
     """
     info = f"nyl-{version}.dist-info"
-    files = {
-        path.relative_to(_PACKAGE.parent).as_posix(): path.read_bytes()
-        for path in sorted(_PACKAGE.rglob("*"))
-        if path.is_file()
-        and not any(part.startswith((".", "__pycache__")) for part in path.relative_to(_PACKAGE).parts)
-    }
+    files = {}
+    for path in sorted(_PACKAGE.rglob("*")):
+        is_excluded = any(part.startswith((".", "__pycache__")) for part in path.relative_to(_PACKAGE).parts)
+        if path.is_file() and not is_excluded:
+            files[path.relative_to(_PACKAGE.parent).as_posix()] = path.read_bytes()
     files |= {f"{info}/{name}": content for name, content in metadata.items()}
     files[f"{info}/WHEEL"] = _WHEEL
     record = "".join(f"{name},sha256={_digest(content)},{len(content)}\n" for name, content in files.items())

@@ -80,7 +80,12 @@ class Printer:
     def instrument(self, tree: nodes.Template) -> None:
         """Route the tree's output and string conversions through this printer."""
         _check_native_operands(tree)
-        names = _assigned_origins(tree)
+        self._instrument_output(tree)
+        _instrument_conversions(tree)
+
+    def _instrument_output(self, tree: nodes.Template) -> None:
+        """Apply `_print` or `_capture` to each `{{ ... }}`, passing the expression's origin and its literals."""
+        origins = _assigned_origins(tree)
         # Captured text can pass through filters, so it cannot contain placeholders.
         captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
         for output in list(tree.find_all(nodes.Output)):
@@ -88,36 +93,41 @@ class Printer:
             for index, node in enumerate(output.nodes):
                 if not isinstance(node, nodes.TemplateData):
                     literals = tuple(part.value for part in _operands(node) if isinstance(part, nodes.Const))
-                    output.nodes[index] = _filter(node, name, int(_origin(node, names)), literals)
-        for expression in list(tree.find_all(nodes.Expr)):
-            if isinstance(expression, nodes.Concat):
-                expression.nodes = [_filter(node, _CONVERT) for node in expression.nodes]
-            elif isinstance(expression, nodes.Mod):
-                expression.right = _filter(expression.right, _CONVERT)
-            elif isinstance(expression, nodes.Filter | nodes.Call) and _function(expression) in _TEXT_FILTERS:
-                expression.args = [_filter(node, _CONVERT) for node in expression.args]
-                expression.node = expression.node and _filter(expression.node, _CONVERT, _function(expression))
+                    output.nodes[index] = _apply_filter(node, name, int(_origin(node, origins)), literals)
 
     @pass_context  # prevents evaluation at compile time
-    def _print(self, _: Any, value: Any, origin: int, literals: tuple[Any, ...]) -> str:
+    def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
         value = plain_data(self._environment.check_printable(value))
         text = str(value)
         if type(value) in (int, float):
             return text
-        if not isinstance(value, str) or isinstance(value, YamlText):
-            return self._placeholder(
-                Printed(value, text, TextOrigin.COMPUTED, () if isinstance(value, str) else (value,))
-            )
-        origin = TextOrigin(max(origin, text in literals or (not text and bool(literals))))
-        parts = tuple(part for written, part in self._converted if origin and written in text)
+        if isinstance(value, YamlText):  # the result of `to_yaml` or `native`
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
+        if not isinstance(value, str):
+            return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
+
+        origin = TextOrigin(expression_origin)
+        is_from_template = text in literals or (not text and bool(literals))
+        if origin is TextOrigin.DATA and is_from_template:
+            origin = TextOrigin.COMPUTED
+        is_data = origin is TextOrigin.DATA
+        parts = () if is_data else tuple(part for written, part in self._converted if written in text)
         if origin is TextOrigin.YAML:
-            adds_backslash = any("\\" in str(literal) for literal in literals)
-            if not (parts or adds_backslash) and "\n" not in text and PLACEHOLDER not in text:
-                return text
-            content = text.lstrip(" ")
-            return text.removesuffix(content) + self._placeholder(Printed(value, content, origin, parts))
-        is_safe = (not text or _SAFE.fullmatch(text)) and (origin or not changes_type(text, self._rules))
-        return text if is_safe and not parts else self._placeholder(Printed(value, text, origin, parts))
+            return self._print_yaml(Printed(value, text, origin, parts), literals)
+        needs_escaping = bool(text) and not _SAFE.fullmatch(text)
+        if needs_escaping or parts or (is_data and changes_type(text, self._rules)):
+            return self._placeholder(Printed(value, text, origin, parts))
+        return text
+
+    def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
+        """Print text that the template has escaped. It gets a placeholder only if `Insertion` has to check it."""
+        text = printed.text
+        adds_backslash = any("\\" in str(literal) for literal in literals)
+        if not (printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text):
+            return text
+        content = text.lstrip(" ")
+        indentation = text.removesuffix(content)
+        return indentation + self._placeholder(Printed(printed.value, content, printed.origin, printed.parts))
 
     def _placeholder(self, printed: Printed) -> str:
         self._environment.allocate(printed.text)
@@ -129,8 +139,10 @@ class Printer:
         value = plain_data(self._environment.check_printable(value))
         if value is None or isinstance(value, list | dict):
             return str(value) if _prints_as_yaml(value) else flow_text(value)
-        if isinstance(value, str) and not origin and value not in literals and _FRAGILE.search(value):
-            self._converted.append((value.strip().partition("\n")[0], value))
+        is_data = origin == TextOrigin.DATA and value not in literals
+        if isinstance(value, str) and is_data and _FRAGILE.search(value):
+            first_line = value.strip().partition("\n")[0]
+            self._converted.append((first_line, value))
         return value
 
     @pass_context
@@ -168,9 +180,9 @@ class Insertion:
         draft = self._draft
         parts = []
         position = 0
-        last = draft.rfind(PLACEHOLDER)
-        for span in scan_spans(draft):
-            if span.start > last:
+        last_placeholder = draft.rfind(PLACEHOLDER)
+        for span in scan_spans(draft):  # each scalar, alias and comment
+            if span.start > last_placeholder:
                 break
             source = draft[span.start : span.end]
             if PLACEHOLDER in source:
@@ -204,11 +216,11 @@ class Insertion:
 
     def _quoted(self, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
-        literal = _scalar(f"- {source}")
-        if literal is not None and all(value.origin is not TextOrigin.YAML for value in values):
-            intended = self._fill(literal)
+        unquoted = _parse_scalar(f"- {source}")
+        if unquoted is not None and all(value.origin is not TextOrigin.YAML for value in values):
+            intended = self._fill(unquoted)
             # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
-            return text if _scalar(f"- {text}") == intended else flow_text(intended)
+            return text if _parse_scalar(f"- {text}") == intended else flow_text(intended)
         if any("\n" in value.text for value in values):
             self._warn("newlines inside quotes become spaces")
         elif source.startswith('"') and any(re.search(r"\\\w", value.text.replace("\\\\", "")) for value in values):
@@ -221,18 +233,21 @@ class Insertion:
 
         def indented(match: re.Match[str]) -> str:
             value = self._printed[int(match[1])]
-            is_indented = not re.search(rf"\n(?!{margin}| *$)", value.text, re.MULTILINE)
-            if value.origin is TextOrigin.YAML or (is_indented and not isinstance(value.value, YamlText)):
+            if value.origin is TextOrigin.YAML:
                 return value.text
-            prefix = line_prefix(source, match.start())
-            aligned = isinstance(value.value, YamlText) and prefix.isspace()
-            return value.text.replace("\n", "\n" + (prefix if aligned else margin))
+            if isinstance(value.value, YamlText):
+                prefix = line_prefix(source, match.start())
+                return value.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
+            lacks_indentation = re.search(rf"\n(?!{margin}| *$)", value.text, re.MULTILINE)
+            return value.text.replace("\n", "\n" + margin) if lacks_indentation else value.text
 
         text = PLACEHOLDERS.sub(indented, source)
         if all(value.origin is TextOrigin.DATA for value in values):
-            actual, literal = (_scalar(f"{' ' * span.parent}- {block}\n") or "" for block in (text, source))
+            dash = " " * span.parent + "- "
+            actual = _parse_scalar(f"{dash}{text}\n") or ""
+            intended = self._fill(_parse_scalar(f"{dash}{source}\n") or "")
             ignored = "" if "-" in source[:3] else "\n"
-            if actual.rstrip(ignored) != self._fill(literal).rstrip(ignored) and any(value.text for value in values):
+            if actual.rstrip(ignored) != intended.rstrip(ignored) and any(value.text for value in values):
                 self._warn("the block scalar changes the whitespace of an inserted string")
         return text
 
@@ -241,45 +256,44 @@ class Insertion:
         prefix = "[" if span.in_flow else line_prefix(self._draft, span.start)
         if PLACEHOLDERS.fullmatch(source):
             value = values[0].value
-            if isinstance(value, YamlText):
+            if isinstance(value, YamlText):  # `to_yaml` can keep its block style only at the start of a line
                 return flow_text(value.value) if prefix.strip() else text.replace("\n", "\n" + prefix)
             if not isinstance(value, str):
                 return text if isinstance(value, bool) else flow_text(value)
-        is_data = any(value.origin is TextOrigin.DATA for value in values)
-        indicator = "- " if prefix.rstrip().endswith("-") or not prefix.strip() else "key: "
-        # Parse the text in the same kind of position, because what ends a plain scalar depends on its context.
-        events = _events(f"[{text}]" if span.in_flow else " " * span.parent + indicator + text)
-        first = events[0] if len(events) == 1 else None
-        scalar = first if isinstance(first, yaml.ScalarEvent) and not first.style else None
-        self._check_parts(source, may_be_yaml=scalar is None)
+        return self._plain_string(span, source, values, text, prefix)
+
+    def _plain_string(self, span: Span, source: str, values: list[Printed], text: str, prefix: str) -> str:
+        """Return `text`, the scalar with its values filled in. Add quotes if YAML would truncate or reject it."""
+        has_data = any(value.origin is TextOrigin.DATA for value in values)
+        events = _parse_in_position(text, span, prefix)
+        parsed_string = _plain_scalar_value(events)
+        self._check_parts(source, may_be_yaml=parsed_string is None)
         if any(value.origin is TextOrigin.YAML for value in values):
             return text
-        intended = self._fill(_scalar(f"- {source}") or source)
-        if scalar is not None and scalar.value == intended:
-            return self._typed(text, span) if is_data else text
-        if scalar is not None and scalar.value == intended.strip():
-            if is_data and any(value.text != value.text.strip() for value in values):
+
+        intended = self._fill(_parse_scalar(f"- {source}") or source)
+        if parsed_string == intended:
+            return self._check_type(text, span) if has_data else text
+        if parsed_string == intended.strip():
+            if has_data and any(value.text != value.text.strip() for value in values):
                 self._warn("YAML removes the whitespace around an inserted string")
             return text
-        # In these cases the text may be intended as YAML, such as a tag or several items. Quotes would change that.
-        is_fragment = (
-            not text.strip()
-            or text.startswith("!!")
-            or (span.in_flow and re.search(r"[,\[\]{}]", text))
-            or (not prefix.strip() and not (span.is_key and is_data))
-        )
-        if not is_fragment and (scalar is not None or (is_data and not events)):
+
+        is_altered = parsed_string is not None  # as in `build #42`
+        is_invalid_data = has_data and not events  # as in `*.example`
+        if (is_altered or is_invalid_data) and not _may_be_structure(text, span, prefix, has_data=has_data):
             return flow_text(intended)
-        if is_data:
+        if has_data:
             self._warn("an inserted string is parsed as YAML")
         return text
 
-    def _typed(self, text: str, span: Span) -> str:
-        """Handle a string that YAML may resolve to another type. In manifests, `0644` is a usual number."""
+    def _check_type(self, text: str, span: Span) -> str:
+        """Quote a string such as `1.10`, or warn about one such as `true`, which YAML would read as another type."""
         is_strict = isinstance(self._rules, StrictRules)
         if text == "<<" or (is_strict and loses_spelling(text)):
             return flow_text(text)
-        if changes_type(text, self._rules) and not (span.is_key and is_strict):
+        is_string_key = span.is_key and is_strict  # the strict rules read every key as a string
+        if changes_type(text, self._rules) and not is_string_key:
             self._warn(f"the string {text!r} changes its type because it is not quoted")
         return text
 
@@ -288,28 +302,32 @@ class Insertion:
         is_whole_value = source[0] in "'\"" and PLACEHOLDERS.fullmatch(source[1:-1])
         native_fix = "use `| native` to keep the value's type, or `| tojson` for JSON text" if is_whole_value else None
         for line, content in enumerate(source.split("\n"), self._line):
-            for part in (part for number in PLACEHOLDERS.findall(content) for part in self._printed[int(number)].parts):
-                if isinstance(part, str):
-                    reason = "a macro or block inserts a string with special characters without escaping it"
-                    self.problems.append(ValueProblem(line, reason, _QUOTE_FIX))
-                elif isinstance(part, bool):
-                    reason = f"a boolean inside a string is written as `{part}`"
-                    fix = f"use `| tojson` to write `{flow_text(part)}`"
-                    self.problems.append(ValueProblem(line, reason, native_fix or fix))
-                elif part is None:
-                    null = "native" if native_fix else "tojson"
-                    fix = f"set the value, or use `| default('', true)` for an empty string or `| {null}` for `null`"
-                    self.problems.append(ValueProblem(line, "null is inserted into a string", fix, is_error=True))
-                elif re.search("['A-Z]", str(part)):  # otherwise the text is also JSON
-                    reason = f"a {'mapping' if isinstance(part, dict) else 'list'} is inserted into a string"
-                    is_valid = may_be_yaml and _prints_as_yaml(part)
-                    fix = f"{native_fix or 'use `| tojson` or `| join`'}; {self._raw_hint}"
-                    if isinstance(part, dict) and not REFERENCE_KEYS.isdisjoint(part):
-                        reason = "a reference is inserted into a string"
-                        fix = _REFERENCE_FIX
-                    elif isinstance(part, dict) and (variable := _VARIABLES_BY_KIND.get(str(part.get("kind")))):
-                        fix = f"use `{variable}.metadata.name` for its name; {self._raw_hint}"
-                    self.problems.append(ValueProblem(line, reason, fix, is_error=not is_valid))
+            for number in PLACEHOLDERS.findall(content):
+                for part in self._printed[int(number)].parts:
+                    self._report_part(part, line, native_fix, may_be_yaml=may_be_yaml)
+
+    def _report_part(self, part: Any, line: int, native_fix: str | None, *, may_be_yaml: bool) -> None:
+        if isinstance(part, str):
+            reason = "a macro or block inserts a string with special characters without escaping it"
+            self.problems.append(ValueProblem(line, reason, _QUOTE_FIX))
+        elif isinstance(part, bool):
+            reason = f"a boolean inside a string is written as `{part}`"
+            fix = f"use `| tojson` to write `{flow_text(part)}`"
+            self.problems.append(ValueProblem(line, reason, native_fix or fix))
+        elif part is None:
+            null = "native" if native_fix else "tojson"
+            fix = f"set the value, or use `| default('', true)` for an empty string or `| {null}` for `null`"
+            self.problems.append(ValueProblem(line, "null is inserted into a string", fix, is_error=True))
+        elif re.search("['A-Z]", str(part)):  # a collection without strings, True, False or None is valid JSON
+            reason = f"a {'mapping' if isinstance(part, dict) else 'list'} is inserted into a string"
+            is_valid = may_be_yaml and _prints_as_yaml(part)
+            fix = f"{native_fix or 'use `| tojson` or `| join`'}; {self._raw_hint}"
+            if isinstance(part, dict) and not REFERENCE_KEYS.isdisjoint(part):
+                reason = "a reference is inserted into a string"
+                fix = _REFERENCE_FIX
+            elif isinstance(part, dict) and (variable := _VARIABLES_BY_KIND.get(str(part.get("kind")))):
+                fix = f"use `{variable}.metadata.name` for its name; {self._raw_hint}"
+            self.problems.append(ValueProblem(line, reason, fix, is_error=not is_valid))
 
     def _fill(self, source: str) -> str:
         return PLACEHOLDERS.sub(lambda match: self._printed[int(match[1])].text, source)
@@ -318,11 +336,23 @@ class Insertion:
         self.problems.append(ValueProblem(self._line, reason, _QUOTE_FIX))
 
 
+def _instrument_conversions(tree: nodes.Template) -> None:
+    """Apply `Printer._convert` to the operands of `~`, `%` and functions such as `join`, which turn them into text."""
+    for expression in list(tree.find_all(nodes.Expr)):
+        if isinstance(expression, nodes.Concat):
+            expression.nodes = [_apply_filter(node, _CONVERT) for node in expression.nodes]
+        elif isinstance(expression, nodes.Mod):
+            expression.right = _apply_filter(expression.right, _CONVERT)
+        elif isinstance(expression, nodes.Filter | nodes.Call) and _called_name(expression) in _TEXT_FILTERS:
+            expression.args = [_apply_filter(node, _CONVERT) for node in expression.args]
+            expression.node = expression.node and _apply_filter(expression.node, _CONVERT, _called_name(expression))
+
+
 def _check_native_operands(tree: nodes.Template) -> None:
     """Reject `a == b | native`, in which the filter applies only to `b`."""
     for operation in tree.find_all((nodes.BinExpr, nodes.UnaryExpr, nodes.Concat, nodes.Compare, nodes.Operand)):
         for operand in operation.iter_child_nodes():
-            if _function(operand) == "native":
+            if _called_name(operand) == "native":
                 message = "`native` must apply to the whole expression, as in `(a + b) | native`"
                 raise TemplateSyntaxError(message, operand.lineno)
 
@@ -337,22 +367,23 @@ def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
     return names
 
 
-def _origin(expression: nodes.Node, names: dict[str, TextOrigin]) -> TextOrigin:
+def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrigin:
     operands = list(_operands(expression))
-    functions = set(map(_function, operands))
-    origin = max(
-        (names.get(node.name, TextOrigin.DATA) for node in operands if isinstance(node, nodes.Name)), default=0
-    )
+    functions = set(map(_called_name, operands))
+    variables = [node.name for node in operands if isinstance(node, nodes.Name)]
     literals = [str(node.value) for node in operands if isinstance(node, nodes.Const)]
-    if functions & {*_YAML_FILTERS, "loop"} or ("map" in functions and _YAML_FILTERS.intersection(literals)):
+    maps_yaml_filter = "map" in functions and _YAML_FILTERS.intersection(literals)  # as in `x | map('quote')`
+    if functions & _YAML_FILTERS or "loop" in functions or maps_yaml_filter:
         return TextOrigin.YAML
-    builds_text = bool(functions & {*_TEXT_FILTERS, "joiner", "to_yaml"}) or any(
-        isinstance(node, nodes.Concat | nodes.Add | nodes.Mod | nodes.Mul) for node in operands
-    )
-    has_variables = any(isinstance(node, nodes.Name) for node in operands)
-    if (builds_text or not has_variables) and re.search(r"""['"\\]""", "".join(literals)):
+
+    inherited = max((assigned.get(name, TextOrigin.DATA) for name in variables), default=TextOrigin.DATA)
+    has_text_function = bool(functions & {*_TEXT_FILTERS, "joiner", "to_yaml"})
+    has_text_operator = any(isinstance(node, nodes.Concat | nodes.Add | nodes.Mod | nodes.Mul) for node in operands)
+    if variables and not (has_text_function or has_text_operator):
+        return inherited
+    if re.search(r"""['"\\]""", "".join(literals)):
         return TextOrigin.YAML
-    return TextOrigin(max(origin, builds_text or not has_variables))
+    return max(inherited, TextOrigin.COMPUTED)
 
 
 def _operands(node: nodes.Node) -> Iterator[nodes.Node]:
@@ -362,14 +393,14 @@ def _operands(node: nodes.Node) -> Iterator[nodes.Node]:
         yield from _operands(child)
 
 
-def _function(node: nodes.Node) -> str:
+def _called_name(node: nodes.Node) -> str:
     """Return the name of the filter, method or function that a node calls, or ''."""
     if isinstance(node, nodes.Call):
         return str(getattr(node.node, "attr", None) or getattr(node.node, "name", ""))
     return node.name if isinstance(node, nodes.Filter) else ""
 
 
-def _filter(node: nodes.Node, name: str, *arguments: Any) -> nodes.Filter:
+def _apply_filter(node: nodes.Node, name: str, *arguments: Any) -> nodes.Filter:
     return nodes.Filter(node, name, list(map(nodes.Const, arguments)), [], None, None, lineno=node.lineno)
 
 
@@ -382,15 +413,42 @@ def _prints_as_yaml(value: Any) -> bool:
     return value is not None and "\\" not in repr(value)
 
 
-def _scalar(text: str) -> str | None:
-    events = _events(text)
+def _may_be_structure(text: str, span: Span, prefix: str, *, has_data: bool) -> bool:
+    """Return whether the text may be intended as YAML syntax, such as a tag or several items, which quotes disable."""
+    if not text.strip() or text.startswith("!!"):
+        return True
+    if span.in_flow and re.search(r"[,\[\]{}]", text):
+        return True
+    starts_line = not prefix.strip()
+    return starts_line and not (span.is_key and has_data)
+
+
+def _parse_in_position(text: str, span: Span, prefix: str) -> list[yaml.Event]:
+    """Parse the text in the same kind of position as `span`, because the end of a plain scalar depends on that."""
+    if span.in_flow:
+        return _value_events(f"[{text}]")
+    is_like_list_item = prefix.rstrip().endswith("-") or not prefix.strip()
+    return _value_events(" " * span.parent + ("- " if is_like_list_item else "key: ") + text)
+
+
+def _plain_scalar_value(events: list[yaml.Event]) -> str | None:
+    if len(events) == 1 and isinstance(events[0], yaml.ScalarEvent) and not events[0].style:
+        return events[0].value
+    return None
+
+
+def _parse_scalar(text: str) -> str | None:
+    """Return the string in `- SCALAR`, or None if the text is anything else."""
+    events = _value_events(text)
     return events[0].value if len(events) == 1 and isinstance(events[0], yaml.ScalarEvent) else None
 
 
-def _events(text: str) -> list[yaml.Event]:
-    """Return the first parser events for the value in `key: ...`, `- ...` or `[...]`, or none if it is invalid."""
+def _value_events(text: str) -> list[yaml.Event]:
+    """Return the first parser events for VALUE in `key: VALUE`, `- VALUE` or `[VALUE]`, or [] for invalid YAML."""
     try:
         events = list(islice(yaml.parse(text, Loader=yaml.CBaseLoader), 12))
     except (yaml.YAMLError, UnicodeError):
         return []
-    return events[4 if isinstance(events[2], yaml.MappingStartEvent) else 3 : -3]
+    is_mapping = isinstance(events[2], yaml.MappingStartEvent)
+    start = 4 if is_mapping else 3
+    return events[start:-3]

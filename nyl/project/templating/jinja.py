@@ -26,18 +26,19 @@ from nyl.project.templating.escaping import PLACEHOLDERS, Insertion, Printer
 from nyl.project.templating.limits import MAX_SIZE, MAX_STEPS, LimitedEnvironment, TemplateLimitExceeded
 from nyl.project.templating.problems import ValueProblem
 
-_CONTENT = r"""(?:[^{}%'"]|'[^'{}%\\]*'|"[^"{}%\\]*")*"""
-_PIECE = re.compile(
-    rf"\{{\{{(?![-+])(?:{_CONTENT})(?<![-+])\}}\}}"
-    rf"|\{{%(?![-+])\s*(?P<word>for|endfor|if|elif|else|endif)\b{_CONTENT}(?<![-+])%\}}"
+_TAG_CONTENT = r"""(?:[^{}%'"]|'[^'{}%\\]*'|"[^"{}%\\]*")*"""
+_SIMPLE_TAG = re.compile(
+    rf"\{{\{{(?![-+])(?:{_TAG_CONTENT})(?<![-+])\}}\}}"
+    rf"|\{{%(?![-+])\s*(?P<word>for|endfor|if|elif|else|endif)\b{_TAG_CONTENT}(?<![-+])%\}}"
 )
+"""An expression, or a tag of a `for` or `if` block, without whitespace control and without `{`, `}` or `%` inside."""
 _TAG_OPEN = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
-_OPENING = frozenset({"for", "if"})
-_CLOSING = frozenset({"endfor", "endif"})
+_BLOCK_OPENERS = frozenset({"for", "if"})
+_BLOCK_CLOSERS = frozenset({"endfor", "endif"})
 
-_OPEN = "\ue000"
-_CLOSE = "\ue001"
-_MARK = re.compile(f"{_OPEN}(\\d+){_CLOSE}")
+_MARK_START = "\ue000"
+_MARK_END = "\ue001"
+_MARK = re.compile(f"{_MARK_START}(\\d+){_MARK_END}")
 _FILE = "<spec>"
 _SHELL_LENGTH = "${#"
 _HIDDEN_SHELL_LENGTH = "${\0#"
@@ -113,6 +114,13 @@ class TemplateRules(Struct, frozen=True):
 _DEFAULT_RULES = TemplateRules()
 
 
+class _Rendering(Struct, frozen=True):
+    template: str
+    source: str
+    """The text that was evaluated: `template`, possibly without the expressions in its YAML comments."""
+    insertion: Insertion
+
+
 class TemplateEngine:
     """Renders templates, compiling each distinct text once."""
 
@@ -158,12 +166,12 @@ class TemplateEngine:
         except TemplateFailed:
             return []
         lines = []
-        last = 1
+        latest_mark = 1
         for line in marked.split("\n"):
             marks = _MARK.findall(line)
-            before = last
-            last = int(marks[-1]) if marks else last
-            lines.append(int(marks[0]) if line.startswith(_OPEN) else last if marks else before)
+            if marks:
+                latest_mark = int(marks[-1])
+            lines.append(int(marks[0]) if line.startswith(_MARK_START) else latest_mark)
         return lines
 
     def check_size(self, size: int) -> None:
@@ -209,35 +217,37 @@ class TemplateEngine:
             return self._environment.run(template, context)
         except (TemplateLimitExceeded, MemoryError) as error:
             raise TemplateFailed(
-                _line(error.__traceback__),
+                _failed_line(error.__traceback__),
                 str(error) or "it needs too much memory",
                 "simplify the template or reduce its output",
             ) from None
         except _UnknownVariable as error:
             fix = f"use the variables {self._rules.names}; {self._rules.raw_hint}"
-            raise TemplateFailed(_line(error.__traceback__), str(error.message), fix, error.variable) from None
+            raise TemplateFailed(_failed_line(error.__traceback__), str(error.message), fix, error.variable) from None
         except UndefinedError as error:
             fix = f"define the value in {self._rules.values}, or use `| default(...)`"
             if isinstance(error, _UnknownKey) and (path := error.suggested_path(context)):
                 fix = f"use `{path}`"
             elif isinstance(error, _UnknownKey) and (correction := error.correction()):
                 fix = f"{correction}, or define the value in {self._rules.values}"
-            raise TemplateFailed(_line(error.__traceback__), str(error.message), fix) from None
+            raise TemplateFailed(_failed_line(error.__traceback__), str(error.message), fix) from None
         except SecurityError as error:
             fix = f"use only the data in {self._rules.names}"
             raise TemplateFailed(
-                _line(error.__traceback__), f"blocked by the template sandbox: {error.message}", fix
+                _failed_line(error.__traceback__), f"blocked by the template sandbox: {error.message}", fix
             ) from None
         except TemplateError as error:
-            raise TemplateFailed(_line(error.__traceback__), str(error.message), "correct the template") from None
+            raise TemplateFailed(
+                _failed_line(error.__traceback__), str(error.message), "correct the template"
+            ) from None
         except RecursionError as error:
             raise TemplateFailed(
-                _line(error.__traceback__), "the recursion limit was exceeded", "reduce the recursion depth"
+                _failed_line(error.__traceback__), "the recursion limit was exceeded", "reduce the recursion depth"
             ) from None
         except Exception as error:  # any Python error that an expression of the template raises
             reason = f"{type(error).__name__}: {error}"
             fix = "check the expression's operands; convert types with `| int` or `| string`"
-            raise TemplateFailed(_line(error.__traceback__), reason, fix) from None
+            raise TemplateFailed(_failed_line(error.__traceback__), reason, fix) from None
 
 
 class TemplateContext:
@@ -248,22 +258,25 @@ class TemplateContext:
         self._context = context
         self._rendered: dict[str, str] = {}
         # Callers look up many lines of the same template in a row.
-        self._last: tuple[str, str, Insertion] | None = None
-        self._traced: tuple[str, list[int]] = ("", [])
+        self._last_rendering: _Rendering | None = None
+        self._traced_text = ""
+        self._traced_lines: list[int] = []
 
     def render(self, text: str) -> str:
         """Render a template. Raises TemplateFailed."""
-        return self._render(text)[1].text
+        return self._render(text).insertion.text
 
     def problems(self, text: str) -> tuple[ValueProblem, ...]:
         """Return the problems with the values that a template inserts."""
-        source, insertion = self._render(text)
-        located = (replace(problem, line=self._source_line(source, problem.line)) for problem in insertion.problems)
+        rendering = self._render(text)
+        located = (
+            replace(problem, line=self._source_line(rendering.source, problem.line))
+            for problem in rendering.insertion.problems
+        )
         return tuple(dict.fromkeys(located))
 
-    def _render(self, text: str) -> tuple[str, Insertion]:
-        """Return the source that was evaluated, and the result."""
-        if self._last is None or self._last[0] != text:
+    def _render(self, text: str) -> _Rendering:
+        if self._last_rendering is None or self._last_rendering.template != text:
             source = text
             try:
                 draft = self._draft(source)
@@ -273,8 +286,8 @@ class TemplateContext:
                 if source == text:
                     raise
                 draft = self._draft(source)
-            self._last = (text, source, self._engine.insert(draft))
-        return self._last[1:]
+            self._last_rendering = _Rendering(text, source, self._engine.insert(draft))
+        return self._last_rendering
 
     def _draft(self, text: str) -> str:
         self._engine.start()
@@ -288,35 +301,37 @@ class TemplateContext:
     def template_line(self, text: str, rendered_line: int) -> int:
         """Return the source line of a rendered line, both counted from 1. Falls back to 1."""
         try:
-            source, insertion = self._render(text)
+            rendering = self._render(text)
         except TemplateFailed:
             return 1
-        return self._source_line(source, insertion.draft_line(rendered_line))
+        return self._source_line(rendering.source, rendering.insertion.draft_line(rendered_line))
 
     def _source_line(self, text: str, draft_line: int) -> int:
-        if self._traced[0] != text:
-            self._traced = (text, self._lines(text))
-        lines = self._traced[1]
+        if self._traced_text != text:
+            self._traced_lines = self._trace_lines(text)
+            self._traced_text = text
+        lines = self._traced_lines
         return lines[min(draft_line, len(lines)) - 1] if lines else 1
 
-    def _lines(self, text: str) -> list[int]:
-        """Return the source line of each rendered line. A line made of several pieces maps to the first."""
+    def _trace_lines(self, text: str) -> list[int]:
+        """Return the source line of each line of the draft. A line made of several pieces maps to the first."""
         pieces = _split_template(text)
         if pieces is None:
             return self._engine.template_lines(text, self._context)
         lines: list[int] = []
-        line = 1
+        newlines_before = 0
         for piece in pieces:
             rendered = piece.text if piece.is_literal else self._render_piece(piece)
-            end = line + rendered.count("\n")
-            begins_last = piece.is_literal or (rendered and not rendered.endswith("\n"))
-            new = range(len(lines) + 1 - line, end + 1 - line if begins_last else end - line)
+            newlines = rendered.count("\n")
+            first_offset = len(lines) - newlines_before
+            maps_last_line = piece.is_literal or (rendered and not rendered.endswith("\n"))
+            offsets = range(first_offset, newlines + 1 if maps_last_line else newlines)
             if piece.is_literal:
-                lines += [piece.line + offset for offset in new]
-            elif new:
-                inside = self._engine.template_lines(piece.text, self._context)
-                lines += [piece.line + inside[offset] - 1 if inside else piece.line for offset in new]
-            line = end
+                lines += [piece.line + offset for offset in offsets]
+            elif offsets:
+                piece_lines = self._engine.template_lines(piece.text, self._context)
+                lines += [piece.line + piece_lines[offset] - 1 if piece_lines else piece.line for offset in offsets]
+            newlines_before += newlines
         return lines
 
     def _render_piece(self, piece: Piece) -> str:
@@ -375,11 +390,13 @@ def _mark_lines(tree: nodes.Template) -> None:
     """Prefix each literal line with its number, so that output can be traced to its source."""
     for node in tree.find_all(nodes.TemplateData):
         first, *rest = node.data.split("\n")
-        numbered = (f"{_OPEN}{node.lineno + offset}{_CLOSE}{line}" for offset, line in enumerate(rest, start=1))
-        node.data = "\n".join([f"{_OPEN}{node.lineno}{_CLOSE}{first}", *numbered])
+        numbered = (
+            f"{_MARK_START}{node.lineno + offset}{_MARK_END}{line}" for offset, line in enumerate(rest, start=1)
+        )
+        node.data = "\n".join([f"{_MARK_START}{node.lineno}{_MARK_END}{first}", *numbered])
 
 
-def _line(traceback: TracebackType | None) -> int:
+def _failed_line(traceback: TracebackType | None) -> int:
     line = 1
     while traceback is not None:
         if traceback.tb_frame.f_code.co_filename == _FILE:
@@ -395,17 +412,17 @@ def _split_template(text: str) -> tuple[Piece, ...] | None:
     result: list[Piece] = []
     depth = start = end = 0
     line = 1
-    for match in _PIECE.finditer(text):
-        if _TAG_OPEN.search(text, end, match.start()):
+    for match in _SIMPLE_TAG.finditer(text):
+        if _TAG_OPEN.search(text, end, match.start()):  # a tag that is not simple, such as `set`
             return None
         word = match["word"]
         if depth == 0:
-            if word is not None and word not in _OPENING:
+            if word is not None and word not in _BLOCK_OPENERS:
                 return None
             line = _append(result, text[end : match.start()], line, is_literal=True)
             start = match.start()
         end = match.end()
-        depth += (word in _OPENING) - (word in _CLOSING)
+        depth += (word in _BLOCK_OPENERS) - (word in _BLOCK_CLOSERS)
         if depth == 0:
             line = _append(result, text[start:end], line, is_literal=False)
     if depth or _TAG_OPEN.search(text, end):

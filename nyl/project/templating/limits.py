@@ -25,11 +25,16 @@ MAX_SIZE = 1_000_000
 """The maximum number of characters and items in a value, including nested ones, or in the rendered text."""
 _MAX_BITS = 4_096
 """The maximum size of an integer."""
+MAX_STEPS = 200_000
+"""The maximum number of loop iterations and calls per rendering."""
+_MAX_ALLOCATED = 512 * 1024 * 1024
+
+_SCANNED_VALUES_PER_STEP = 16
+_SCANNED_CHARACTERS_PER_STEP = 16_384
+_RESULT_LENGTH_PER_STEP = 1_024
 
 _PERCENT_FIELD = re.compile(r"%(?:\([^)]*\))?([-+ #.*\d]*).")
 _SIZED_BY_ARGUMENT = frozenset({"center", "ljust", "rjust", "zfill", "to_bytes", "batch", "slice", "round"})
-_NODES_PER_STEP = 16
-_SCANNED_CHARACTERS_PER_STEP = 16_384
 
 _NUMBERS = frozenset({int, float, bool, type(None)})
 _STRINGS = frozenset({str, bytes})
@@ -38,17 +43,12 @@ _LISTS = frozenset({list, tuple, set, frozenset})
 _SIZED_TYPES = _STRINGS | _MAPPINGS | _LISTS
 """The types whose size counts towards the limits."""
 
-MAX_STEPS = 200_000
-"""The maximum number of loop iterations and calls per rendering."""
-
 _SAFE_GLOBALS = ("range", "dict", "namespace", "joiner", "cycler")
 _UNSTABLE_FILTERS = ("random", "pprint")
 _MARKUP_FILTERS = ("urlize", "xmlattr")
 # Internal filters. The space in their names keeps templates from calling them with `|`.
-_STEP = "nyl step"
-_WEIGHED = "nyl weighed"
-_CHARACTERS_PER_STEP = 1_024
-_MAX_ALLOCATED = 512 * 1024 * 1024
+_COUNT_LOOP = "nyl step"
+_CHARGE_INPUT = "nyl weighed"
 
 
 class TemplateLimitExceeded(Exception):
@@ -86,7 +86,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         for name in (*_UNSTABLE_FILTERS, *_MARKUP_FILTERS):
             del self.filters[name]
         self.filters = {name: self._limit_filter(name, function) for name, function in self.filters.items()}
-        self.filters |= {_STEP: self._count_loop, _WEIGHED: self._charge_value, "join": self._join}
+        self.filters |= {_COUNT_LOOP: self._count_loop, _CHARGE_INPUT: self._charge_input, "join": self._join}
         for name, test in list(self.tests.items()):
             self.tests[name] = self._limit_test(test)
 
@@ -94,13 +94,13 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         """Instrument the tree in place to count loops, concatenations and comparisons."""
         # The sandbox has no hooks for loops, `~` or comparisons, so their operands are passed through filters.
         for loop in list(tree.find_all(nodes.For)):
-            loop.iter = _apply_filter(loop.iter, _STEP)
+            loop.iter = _apply_filter(loop.iter, _COUNT_LOOP)
         for joined in list(tree.find_all(nodes.Concat)):
-            joined.nodes = [_apply_filter(node, _WEIGHED) for node in joined.nodes]
+            joined.nodes = [_apply_filter(node, _CHARGE_INPUT) for node in joined.nodes]
         for compared in list(tree.find_all(nodes.Compare)):
-            compared.expr = _apply_filter(compared.expr, _WEIGHED)
+            compared.expr = _apply_filter(compared.expr, _CHARGE_INPUT)
             for operand in compared.ops:
-                operand.expr = _apply_filter(operand.expr, _WEIGHED)
+                operand.expr = _apply_filter(operand.expr, _CHARGE_INPUT)
         return tree
 
     def run(self, template: Template, context: Mapping[str, Any]) -> str:
@@ -109,9 +109,9 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
 
     def call(self, context: Any, obj: Any, *args: Any, **kwargs: Any) -> Any:
         """Call a function from a template, within the limits."""
-        self._count()
+        self._add_steps()
         arguments = (*args, *(value for name, value in kwargs.items() if name not in ("_loop_vars", "_block_vars")))
-        self._weigh(arguments)
+        self._charge_inputs(arguments)
         # The sandbox wraps `str.format`, which hides the string that the method is bound to.
         method = getattr(obj, "__wrapped__", obj)
         subject = getattr(method, "__self__", None)
@@ -129,7 +129,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         elif operator == "**":
             _check_power(left, right)
         elif operator == "%" and isinstance(left, str | bytes):
-            self._weigh((right,))
+            self._charge_inputs((right,))
             _check_growth("%", left, right if isinstance(right, tuple) else (right,))
         return self._charge_result(super().call_binop(context, operator, left, right))
 
@@ -161,19 +161,18 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
 
         @wraps(function)
         def bounded(*args: Any, **kwargs: Any) -> Any:
-            self._count()
+            self._add_steps()
             arguments = (*args, *kwargs.values())
-            self._weigh(arguments)
+            self._charge_inputs(arguments)
             # Jinja passes such a filter its context or environment before the value.
-            start = 1 if hasattr(function, "jinja_pass_arg") else 0
-            _check_growth(
-                "%" if name == "format" else name,
-                args[start] if len(args) > start else None,
-                (*args[start + 1 :], *kwargs.values()),
-            )
-            # Summing lists copies the result for each item, which takes quadratic time within one step.
-            if name == "sum" and not isinstance((*args[start + 2 :], kwargs.get("start", 0), 0)[0], Number):
-                raise TemplateLimitExceeded("the `sum` filter accepts only numbers")
+            value_index = 1 if hasattr(function, "jinja_pass_arg") else 0
+            value = args[value_index] if len(args) > value_index else None
+            parameters = args[value_index + 1 :]
+            _check_growth("%" if name == "format" else name, value, (*parameters, *kwargs.values()))
+            if name == "sum":
+                start = parameters[1] if len(parameters) > 1 else kwargs.get("start", 0)
+                if not isinstance(start, Number):
+                    raise TemplateLimitExceeded("the `sum` filter accepts only numbers")
             return self._charge_result(function(*args, **kwargs))
 
         return bounded
@@ -183,7 +182,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
 
         @wraps(test)
         def bounded(*args: Any, **kwargs: Any) -> Any:
-            self._weigh((*args, *kwargs.values()))
+            self._charge_inputs((*args, *kwargs.values()))
             return test(*args, **kwargs)
 
         return bounded
@@ -192,7 +191,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         items = self._materialize((values,))[0]
         if attribute is not None:
             items = [self.getitem(item, attribute) for item in items]
-        self._weigh((items,))
+        self._charge_inputs((items,))
         texts = [str(item) for item in items]
         _check_growth("join", str(separator), (texts,))
         return str(self._charge_result(str(separator).join(texts)))
@@ -208,25 +207,26 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             raise TemplateLimitExceeded(f"a loop over {len(values):,} items exceeds the limit of {self._step_limit:,}")
         if not hasattr(values, "__iter__"):
             return values
-        items = list(values) if not isinstance(values, Iterator) else values
-        return _CountingList(items, self._count) if isinstance(items, list) else map(self._count_item, items)
+        if isinstance(values, Iterator):
+            return map(self._count_item, values)
+        return _CountingList(list(values), self._add_steps)
 
     def _count_item(self, value: Any) -> Any:
-        self._count()
+        self._add_steps()
         return value
 
-    def _count(self, steps: int = 1) -> None:
+    def _add_steps(self, steps: int = 1) -> None:
         self.steps += steps
         if self.steps > self._step_limit:
             raise TemplateLimitExceeded(f"rendering takes more than {self._step_limit:,} loop iterations and calls")
 
-    def _weigh(self, values: tuple[Any, ...]) -> None:
+    def _charge_inputs(self, values: tuple[Any, ...]) -> None:
         for value in values:
             if value.__class__ in _SIZED_TYPES:
-                self._count(_step_cost(value))
+                self._add_steps(_step_cost(value))
 
-    def _charge_value(self, value: Any) -> Any:
-        self._weigh((value,))
+    def _charge_input(self, value: Any) -> Any:
+        self._charge_inputs((value,))
         return value
 
     def _charge_result(self, value: Any) -> Any:
@@ -234,14 +234,14 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         if isinstance(value, str | bytes | list | tuple | dict | set):
             if len(value) > MAX_SIZE:
                 raise _too_large()
-            self._count(len(value) // _CHARACTERS_PER_STEP)
+            self._add_steps(len(value) // _RESULT_LENGTH_PER_STEP)
             self.allocate(value)
         return value
 
     def check_printable(self, value: Any) -> Any:
         """Allow only data in the output. Other objects would print a memory address."""
         if value is None or isinstance(value, str | int | float | list | dict | tuple | Undefined):
-            return self._charge_value(value)
+            return self._charge_input(value)
         raise TemplateLimitExceeded(f"a value of type {type(value).__name__} cannot be printed")
 
 
@@ -313,7 +313,7 @@ def _check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None
     estimate = _ESTIMATORS.get(function)
     if estimate is None:
         return
-    if estimate is not _tojson_size:
+    if estimate is not _tojson_indentation_size:
         subject = _text(subject)
     if estimate(subject, list(arguments)) > MAX_SIZE:
         raise _too_large()
@@ -331,8 +331,10 @@ def _abbreviate(number: int) -> str:
 
 
 def _replace_size(text: str, args: list[Any]) -> int:
-    old, new = (*map(_text, args[:2]), "", "")[:2]
-    return len(text) + (text.count(old) if old else len(text) + 1) * len(new)
+    old = _text(args[0]) if args else ""
+    new = _text(args[1]) if len(args) > 1 else ""
+    occurrences = text.count(old) if old else len(text) + 1
+    return len(text) + occurrences * len(new)
 
 
 def _join_size(separator: str, args: list[Any]) -> int:
@@ -365,7 +367,8 @@ def _wordwrap_size(text: str, args: list[Any]) -> int:
     return len(text) * max((len(arg) for arg in args if isinstance(arg, str)), default=1)
 
 
-def _tojson_size(value: Any, args: list[Any]) -> int:
+def _tojson_indentation_size(value: Any, args: list[Any]) -> int:
+    """Estimate the whitespace that `tojson(indent=...)` adds, as if every value were at the greatest depth."""
     depth = 0
     lines = 0
     level = [value]
@@ -387,7 +390,7 @@ _ESTIMATORS: Mapping[str, Callable[[Any, list[Any]], int]] = {
     "translate": _translate_size,
     "indent": _indent_size,
     "wordwrap": _wordwrap_size,
-    "tojson": _tojson_size,
+    "tojson": _tojson_indentation_size,
 }
 
 
@@ -402,8 +405,10 @@ def _length(value: Any) -> int:
 
 def _fields_size(text: str, specs: list[str], args: list[Any]) -> int:
     """Estimate formatted text. An argument counts as a width only if a field takes its width from one."""
-    dynamic = sum("*" in spec or "{" in spec for spec in specs)
-    widths = _sum_of_numbers(" ".join(specs)) + (dynamic and dynamic * _sum_of_numbers(str(args)))
+    widths = _sum_of_numbers(" ".join(specs))
+    dynamic_fields = sum("*" in spec or "{" in spec for spec in specs)
+    if dynamic_fields:
+        widths += dynamic_fields * _sum_of_numbers(str(args))
     return len(text) + len(specs) * _max_length(args) + widths
 
 
@@ -448,11 +453,11 @@ class _CountingList(list[Any]):
 
     def __init__(self, items: list[Any], count: Callable[[], None]) -> None:
         super().__init__(items)
-        self._count = count
+        self._add_steps = count
 
     def __iter__(self) -> Iterator[Any]:
         for item in super().__iter__():
-            self._count()
+            self._add_steps()
             yield item
 
 
@@ -461,11 +466,11 @@ def _step_cost(value: Any) -> int:
 
     A shared value counts once per occurrence, because each occurrence is printed, compared and copied.
     """
-    size = nodes = 0
+    size = values = 0
     pending = [value]
     while pending:
         item = pending.pop()
-        nodes += 1
+        values += 1
         kind = item.__class__
         if kind in _NUMBERS:
             continue
@@ -480,4 +485,4 @@ def _step_cost(value: Any) -> int:
             pending.extend(item)
         if size > MAX_SIZE:
             raise _too_large()
-    return nodes // _NODES_PER_STEP + size // _SCANNED_CHARACTERS_PER_STEP
+    return values // _SCANNED_VALUES_PER_STEP + size // _SCANNED_CHARACTERS_PER_STEP

@@ -152,6 +152,8 @@ def rendered_unit(document: UnitDocument, spec: Mapping[str, Any], kind: UnitKin
     """Build a RenderedUnit from a validated spec."""
     policy = spec.get("deletionPolicy")
     env = spec.get("env", _EMPTY)
+    outputs = {name: _output(output) for name, output in spec["outputs"].items()} if "outputs" in spec else {}
+    depends_on = tuple([_address(entry) for entry in spec["dependsOn"]]) if "dependsOn" in spec else ()
     return RenderedUnit(
         api_version=document.api_version,
         kind=document.kind,
@@ -160,8 +162,8 @@ def rendered_unit(document: UnitDocument, spec: Mapping[str, Any], kind: UnitKin
         location=document.location,
         spec=spec,
         enabled=spec.get("enabled", True),
-        outputs={name: _output(output) for name, output in spec["outputs"].items()} if "outputs" in spec else {},
-        depends_on=tuple([_address(entry) for entry in spec["dependsOn"]]) if "dependsOn" in spec else (),
+        outputs=outputs,
+        depends_on=depends_on,
         approval=approval_policy(spec),
         deletion_policy=DeletionPolicy(policy) if policy is not None else None,
         timeout=_timeout(spec["timeout"]) if "timeout" in spec else kind.default_timeout,
