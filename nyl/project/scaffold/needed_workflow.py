@@ -1,6 +1,12 @@
-"""Check the team's workflow that `github.needs` names, and the generated jobs that call it.
+"""Check the team's workflow that `github.needs` refers to, and the generated jobs that call it.
+
+With `needs = "ci.yml"` under `[github]` in nyl.toml, deployments wait for ci.yml. These chains of calls run it:
+
+    a merge        `push`                 nyl-reconcile -> ci.yml
+    an approval    `workflow_dispatch`    nyl-approve -> nyl-reconcile -> ci.yml
 
 GitHub validates every called workflow before it starts a run, so one that cannot be called stops all deployments.
+`needed_workflow` checks ci.yml before nyl generates the call. `call_errors` also checks that the call is up to date.
 """
 
 import re
@@ -35,11 +41,15 @@ _EVENT_TEST = re.compile(
     r"|(?:contains|startsWith)\(\s*github\.event_name\s*,\s*'\w+'\s*\)",
     re.IGNORECASE,
 )
+"""A test of the event, such as `github.event_name == 'push'` or `contains('push schedule', github.event_name)`."""
 _CALLING_EVENTS = ("push", "workflow_dispatch", "workflow_call")
 
 
 def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkflow | None:
-    """Return the call that the project needs, if any. Raises NYL-WORKFLOW-NEEDS with every necessary edit."""
+    """Return the call to generate, or None without `github.needs`. Raises NYL-WORKFLOW-NEEDS with all problems.
+
+    Here and in the other functions, `files` has the YAML files under `.github`, by path.
+    """
     name = project.config.github.needs
     if name is None:
         return None
@@ -49,7 +59,7 @@ def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkf
 
 
 def called_permissions(files: Mapping[str, bytes], name: str, setting: Location) -> dict[str, str]:
-    """Return the permissions that a workflow's caller needs. Raises NYL-WORKFLOW-NEEDS with every necessary edit."""
+    """Return the permissions that a workflow's caller needs. Raises NYL-WORKFLOW-NEEDS with all problems."""
     own = _team_workflows(files)
     if name not in own:
         message = f"`github.needs` refers to {name}, which is not one of your workflows in {_DIRECTORY}."
@@ -99,6 +109,7 @@ def push_workflows(files: Mapping[str, bytes]) -> Iterator[str]:
 def _outdated_reason(
     needed: NeededWorkflow | None, generated: NeededWorkflow | None, approve_grants: Mapping[str, str] | None
 ) -> str | None:
+    """Compare the call that the project needs with the one in nyl-reconcile, and with nyl-approve's permissions."""
     if needed is None:
         return f"nyl-reconcile still calls {generated.name}, but `github.needs` is not set." if generated else None
     if generated is None or generated.name != needed.name:
@@ -112,7 +123,10 @@ def _outdated_reason(
 
 
 class _CallCheck:
-    """Checks the last workflow of a chain of calls and the local workflows that it calls, and adds to `edits`."""
+    """Checks that a workflow can be called, and likewise each local workflow that it calls. Appends to `problems`.
+
+    `chain` ends with the workflow to check. It is `("ci.yml", "lint.yml")` for a lint.yml that ci.yml calls.
+    """
 
     def __init__(self, workflows: Mapping[str, bytes], chain: tuple[str, ...], problems: list[Diagnostic]) -> None:
         self._workflows = workflows
@@ -121,7 +135,7 @@ class _CallCheck:
         self._name = chain[-1]
 
     def run(self, caller: Node | None) -> dict[str, str]:
-        """Return the permissions that the workflow requests. `caller` is the calling job, or None for nyl's."""
+        """Return the permissions that the workflow requests. `caller` is the calling job, or None if nyl calls it."""
         workflow = self._parse()
         if workflow is None:
             return {}
@@ -178,7 +192,7 @@ class _CallCheck:
             seen.add(_text(key))
 
     def _check_event_tests(self, mapping: Node, workflow: Node) -> None:
-        """A called workflow sees its caller's event, which is `workflow_dispatch` in an approval."""
+        """Reject `if: github.event_name == 'push'` and the like. A called workflow sees the event of its caller."""
         others = [event for event in _names(_at(workflow, "on")) if event not in _CALLING_EVENTS] or ["pull_request"]
         replacement = " && ".join(f"github.event_name != '{event}'" for event in others)
         for key, value in _entries(mapping):
@@ -225,7 +239,7 @@ class _CallCheck:
             self._add(line, message, f"add {enumerated(missing)} to the job's `permissions`")
 
     def _check_explicit_permissions(self, workflow: Node) -> None:
-        """The caller must list permissions, and any guess could be less than the repository's default."""
+        """nyl's calling job must list the permissions, and a guess could be less than the repository's default."""
         implicit = [_text(key) for key, job in _entries(_at(workflow, "jobs")) if _at(job, "permissions") is None]
         if implicit and _at(workflow, "permissions") is None:
             self._add(
@@ -260,15 +274,16 @@ class _CallCheck:
 
 
 def _push_only_tests(expression: str) -> list[str]:
-    """Return an expression's tests of the event that pass for a push, unless another one admits a manual run."""
+    """Return the event tests in an expression that are true after a merge, but false in an approval."""
     tests = _EVENT_TEST.findall(expression)
+    # An expression that also has `github.event_name == 'workflow_dispatch'` already handles approvals.
     if any(_is_true_for(test, "workflow_dispatch") and not _is_true_for(test, "push") for test in tests):
         return []
     return [test for test in tests if _is_true_for(test, "push") and not _is_true_for(test, "workflow_dispatch")]
 
 
 def _is_true_in_a_deployment(value: Node | None) -> bool:
-    """Return whether a value is `true`, or the event of a merge or an approval suffices to make it true."""
+    """Return whether a value is `true`, or an expression that is certain to be true in a merge or an approval."""
     for alternative in _text(value).strip("${} \n").split("||"):
         terms = [term.strip() for term in alternative.split("&&")]
         for event in ("push", "workflow_dispatch"):

@@ -1,4 +1,14 @@
-"""Choose the versions of Terraform, OpenTofu and Terragrunt that jobs install."""
+"""Choose the versions of Terraform, OpenTofu and Terragrunt that GitHub jobs install.
+
+The jobs install their tools with the *setup action*, `.github/actions/nyl-setup`, which has one step per version.
+`choose_versions` lists these versions. If one unit requires 1.5.7 and another accepts `>= 1.9`, the action installs:
+
+    1.5.7               each exact version that a unit requires
+    >=1.15.5 <1.16.0    the *default version*, for all other units
+
+The default version is preferably the one that a *version file* selects, such as `.terraform-version` or
+`.tool-versions`. Such a file has a release, such as `1.9.8`, or a *series*, such as `1.9`.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -18,7 +28,7 @@ from nyl.project.files.version_files import (
 from nyl.project.files.version_managers import selected_versions
 
 TESTED_VERSIONS = {"OpenTofu": "1.11.5", "Terraform": "1.15.5", "Terragrunt": "1.0.6"}
-"""The releases that nyl is tested with. A workstation's release may be too old for the modules."""
+"""The releases that nyl is tested with, and falls back to. The user's own release may be too old for the modules."""
 EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+[\w.+-]*")
 _ALL_RELEASES = VersionRange()
 _Spec = Mapping[str, object]
@@ -28,9 +38,9 @@ class ToolVersions(Struct, frozen=True):
     """The versions of Terraform or OpenTofu that the setup action installs."""
 
     installed: Sequence[str]
-    """The last one comes first on PATH, so units that require no exact version run it."""
+    """In the order of the steps. The last is the default version, because its step puts it first on PATH."""
     rejecting_units: Sequence[str]
-    """The units that would run the last version, although their modules do not accept it."""
+    """The units that would run the default version, although their modules do not accept it."""
 
 
 def choose_versions(
@@ -41,8 +51,9 @@ def choose_versions(
     files_in: ListFiles,
     preferred: Iterable[str] = (),
 ) -> ToolVersions:
-    """Return the versions for one kind's units, given as names and specs, of the project in `folder`.
+    """Return the versions to install for the units of one kind, `Terraform` or `OpenTofu`.
 
+    `specs` has each unit's name and spec, and `folder` is the project's directory in the repository.
     The `preferred` versions take precedence over the repository's version files.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
@@ -56,6 +67,7 @@ def choose_versions(
         if EXACT_VERSION.fullmatch(version):
             exact_versions.add(version)
         elif has_enabled_unit and not spec.get("enabled", True):
+            # Ignore a disabled unit's constraint, so that it cannot downgrade the enabled units.
             unit_ranges.append((name, _ALL_RELEASES))
         else:
             unit_ranges.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
@@ -67,6 +79,7 @@ def choose_versions(
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
     default = _default_version(kind, [*candidates, *oldest_first[-1:]], common)
     others = [version for version in oldest_first if version != default]
+    # An empty range is false, so a module that accepts no release at all is not listed.
     rejecting = {name for name, accepted in unit_ranges if accepted and not accepted & common}
     return ToolVersions([*others, default], sorted(rejecting))
 
@@ -77,10 +90,10 @@ def selected_version(kind: str, specs: Sequence[_Spec], folder: str, read: ReadF
 
 
 def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected: str) -> ReadFile:
-    """Return a reader that hides the constraints that a unit's tool ignores. `selected` is the version for all units.
+    """Return a variant of `read` that hides the `required_version` constraints that a unit's tool ignores.
 
     From 1.12 on, OpenTofu obeys `required_version` only in `.tofu` files. A `.tf` file is still read, because it may
-    call a module that has one.
+    call a module with a `.tofu` file. `selected` is the version to assume if the module has no version file.
     """
     if kind != "OpenTofu":
         return read
@@ -100,7 +113,7 @@ def module_reader(kind: str, spec: _Spec, folder: str, read: ReadFile, selected:
 
 
 def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, preferred: Iterable[str] = ()) -> str:
-    """Return the release for these Terragrunt units. Its step downloads one file, so it cannot take a range."""
+    """Return the exact release for these Terragrunt units. The step downloads one file, so it cannot take a range."""
     tested = TESTED_VERSIONS["Terragrunt"]
     supported = VersionRange.parse(">= 1.0")
     candidates = [*preferred, *_selected_for_all("Terragrunt", specs, folder, read)]
@@ -113,7 +126,7 @@ def terragrunt_version(specs: Sequence[_Spec], folder: str, read: ReadFile, pref
 
 
 def version_scalar(version: str) -> str:
-    """Quote a range, because YAML would read its `>` as the start of a block."""
+    """Return a version as YAML. A range is quoted, because a leading `>` would start a block scalar."""
     return f'"{version}"' if re.search("[<>|]", version) else version
 
 
@@ -133,10 +146,11 @@ def _selected_for_module(tool: str, module: PurePosixPath, folder: str, read: Re
 
 
 def _default_version(kind: str, candidates: Iterable[str], accepted: VersionRange) -> str:
+    """Return the first accepted candidate, or else the tested series, or else the whole accepted range."""
     for version in candidates:
         if usable := _releases(version) & accepted:
             return version if EXACT_VERSION.fullmatch(version) else usable.setup_input()
-    # nyl never updates the setup action, so only a range gets security patches.
+    # nyl never updates the setup action. With a range instead of one release, jobs still get security patches.
     tested_series = VersionRange.parse(f"~> {TESTED_VERSIONS[kind]}")
     return ((tested_series & accepted) or accepted).setup_input()
 
@@ -147,7 +161,10 @@ def _releases(version: str) -> VersionRange:
 
 
 def _common_range(ranges: Collection[VersionRange], selected: str) -> VersionRange:
-    """Return the releases in all ranges. If there are none, the pinned version or else the newer ranges prevail."""
+    """Return the releases that all ranges contain.
+
+    If ranges conflict, as `< 1.6` and `>= 1.9` do, return the `selected` version. Without one, ignore the older range.
+    """
     common = _ALL_RELEASES
     non_empty = filter(None, ranges)
     for accepted in sorted(non_empty, key=lambda releases: releases.end, reverse=True):
@@ -159,5 +176,6 @@ def _common_range(ranges: Collection[VersionRange], selected: str) -> VersionRan
 
 
 def _release_order(version: str) -> tuple[list[int], bool, str]:
+    """Sort by number, with a prerelease such as `1.9.0-rc1` before `1.9.0`."""
     numbers, _, prerelease = version.partition("-")
     return [int(number) for number in re.findall(r"\d+", numbers)], not prerelease, prerelease

@@ -1,9 +1,14 @@
 """Keep the values that a template prints from being misread as YAML.
 
-The right escaping depends on the scalar around a value, which is known only after rendering. The template therefore
-prints a placeholder for each value that YAML could misread, and `Insertion` replaces the placeholders afterwards.
+If `x` is `build #42`, plain Jinja renders `title: {{ x }}` as `title: build #42`, and YAML drops `#42` as a comment.
+The right escaping depends on the scalar around the value, which is known only after rendering. So there are two passes:
 
-A value that YAML would corrupt is escaped. A value that may be intended as YAML is inserted as it is, with a warning.
+1. `Printer` rewrites the template to print a numbered placeholder for each risky value. The result is the *draft*.
+2. `Insertion` finds the scalar around each placeholder, and inserts the value: `title: "build #42"`.
+
+A value that may be intended as YAML, such as the string `[a, b]`, is inserted as it is, with a warning.
+
+*Plain* scalars have no quotes, *block* scalars start with `|` or `>`, and *flow* style is inside `[...]` or `{...}`.
 """
 
 import re
@@ -25,14 +30,18 @@ from nyl.project.units import REFERENCE_KEYS
 
 PLACEHOLDERS = re.compile(rf"{PLACEHOLDER}nyl(\d+){PLACEHOLDER}")
 
+# The names of the filters that `Printer` adds to templates.
 _PRINT = "nyl print"
 _CAPTURE = "nyl capture"
 _CONVERT = "nyl convert"
 _SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
+"""Text that needs no escaping in any scalar, such as `ghcr.io/shop:v1`."""
 _FRAGILE = re.compile(r"(?<!\S)#|[\\\n]|''")
+"""A comment sign, backslash, newline or doubled quote, which YAML may alter without an error."""
 _YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
 _TEXT_FILTERS = frozenset({"join", "format", "replace", "string", "lower", "trim"})
 _CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock)
+"""The blocks whose output becomes a string that the template can process further."""
 
 _VARIABLES_BY_KIND = {"Environment": "environment", "Cluster": "cluster", "DeploymentTarget": "target"}
 
@@ -43,7 +52,7 @@ _REFERENCE_FIX = (
 
 
 class TextOrigin(IntEnum):
-    """How much of a printed string the template's author controls."""
+    """How much of a printed string the template's author controls. A mixed string has the highest of its origins."""
 
     DATA = 0
     """A variable's value. YAML syntax in it is probably accidental."""
@@ -54,16 +63,17 @@ class TextOrigin(IntEnum):
 
 
 class Printed(Struct, frozen=True):
-    """A printed value. `parts` are the values that the template converted to text to build it."""
+    """The value behind a placeholder."""
 
     value: Any
     text: str
     origin: TextOrigin
     parts: tuple[Any, ...]
+    """The values in `text` that may need a diagnostic, such as the None that `'v' ~ x` has turned into `vNone`."""
 
 
 class Printer:
-    """Records the values that an environment's templates print."""
+    """The first pass: rewrites the templates of a Jinja environment, and records the values that they print."""
 
     def __init__(self, environment: LimitedEnvironment, rules: ScalarRules) -> None:
         self.printed: list[Printed] = []
@@ -71,6 +81,7 @@ class Printer:
         self._environment = environment
         self._rules = rules
         self._converted: deque[tuple[str, Any]] = deque(maxlen=16)
+        """The latest candidates for `Printed.parts`, each as the text to search for and the value."""
         environment.filters |= {_PRINT: self._print, _CAPTURE: self._capture, _CONVERT: self._convert}
 
     def start(self) -> None:
@@ -78,7 +89,7 @@ class Printer:
         self._converted.clear()
 
     def instrument(self, tree: nodes.Template) -> None:
-        """Route the tree's output and string conversions through this printer."""
+        """Rewrite a parsed template in place, so that its output and string conversions pass through this printer."""
         _check_native_operands(tree)
         self._instrument_output(tree)
         _instrument_conversions(tree)
@@ -86,7 +97,7 @@ class Printer:
     def _instrument_output(self, tree: nodes.Template) -> None:
         """Apply `_print` or `_capture` to each `{{ ... }}`, passing the expression's origin and its literals."""
         origins = _assigned_origins(tree)
-        # Captured text can pass through filters, so it cannot contain placeholders.
+        # Captured text can pass through filters, such as `b64encode`, so it cannot contain placeholders.
         captured = {id(output) for block in tree.find_all(_CAPTURING) for output in block.find_all(nodes.Output)}
         for output in list(tree.find_all(nodes.Output)):
             name = _CAPTURE if id(output) in captured else _PRINT
@@ -97,6 +108,7 @@ class Printer:
 
     @pass_context  # prevents evaluation at compile time
     def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
+        """Return the draft's text for a `{{ ... }}`: the value itself if that is safe, or else a placeholder."""
         value = plain_data(self._environment.check_printable(value))
         text = str(value)
         if type(value) in (int, float):
@@ -107,6 +119,7 @@ class Printer:
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
 
         origin = TextOrigin(expression_origin)
+        # The author wrote this text if it is the default in `x | default('[]')`, or the '' of `'a' if x`.
         is_from_template = text in literals or (not text and bool(literals))
         if origin is TextOrigin.DATA and is_from_template:
             origin = TextOrigin.COMPUTED
@@ -125,6 +138,7 @@ class Printer:
         adds_backslash = any("\\" in str(literal) for literal in literals)
         if not (printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text):
             return text
+        # The indentation stays in the draft, where it determines which scalar the placeholder belongs to.
         content = text.lstrip(" ")
         indentation = text.removesuffix(content)
         return indentation + self._placeholder(Printed(printed.value, content, printed.origin, printed.parts))
@@ -136,6 +150,7 @@ class Printer:
 
     @pass_context
     def _capture(self, _: Any, value: Any, origin: int, literals: tuple[Any, ...]) -> Any:
+        """Print a value in a macro or another capturing block. A string cannot be escaped here, only recorded."""
         value = plain_data(self._environment.check_printable(value))
         if value is None or isinstance(value, list | dict):
             return str(value) if _prints_as_yaml(value) else flow_text(value)
@@ -147,7 +162,8 @@ class Printer:
 
     @pass_context
     def _convert(self, _: Any, value: Any, function: str = "") -> Any:
-        """Record a value that becomes text. `| string` on a collection explicitly requests Python's notation."""
+        """Record a value that is about to become text in Python's notation, such as `True`, `None` or `['a']`."""
+        # `| string` on a collection explicitly requests that notation.
         if isinstance(value, bool | None) or (isinstance(value, list | tuple | dict) and function != "string"):
             self._environment.check_printable(value)
             for part in (*value, value) if isinstance(value, list | tuple) else (value,):
@@ -157,7 +173,11 @@ class Printer:
 
 
 class Insertion:
-    """The final `text` of a rendered template, and its `problems`, whose lines refer to the text with placeholders."""
+    """The second pass: turns a draft into the final `text`, and collects `problems` with the draft's line numbers.
+
+    `rules` determine how the text will be parsed. `raw_hint` is the advice for keeping `{{` as literal text.
+    In the methods, `source` is one scalar of the draft, and `values` belong to its placeholders.
+    """
 
     def __init__(self, draft: str, printed: Sequence[Printed], rules: ScalarRules, raw_hint: str) -> None:
         self.problems: list[ValueProblem] = []
@@ -167,10 +187,11 @@ class Insertion:
         self._raw_hint = raw_hint
         self._line = 1
         self._added_lines: list[tuple[int, int]] = []
+        """For each scalar whose number of lines changed: its first line in the draft, and the difference."""
         self.text = self._insert() if PLACEHOLDER in draft else draft
 
     def draft_line(self, line: int) -> int:
-        """Convert a line of the final text to a line of the text with placeholders."""
+        """Convert a line of the final text to a line of the draft."""
         for start, added in self._added_lines:
             if line > start:
                 line = max(start, line - added)
@@ -207,6 +228,7 @@ class Insertion:
         return self._block(span, source, values) if span.kind == "block" else self._quoted(source, values)
 
     def _native(self, span: Span, source: str, value: Printed) -> str:
+        """Replace the whole scalar, including its quotes, with the result of `| native`."""
         content = source if span.kind in ("plain", "block") else source[1:-1]
         if not PLACEHOLDERS.fullmatch(content):
             fix = "remove the text around the expression, or remove `| native` to insert the value as text"
@@ -221,6 +243,7 @@ class Insertion:
             intended = self._fill(unquoted)
             # Keep the author's quotes if YAML reads the intended string from them. Otherwise, quote it again.
             return text if _parse_scalar(f"- {text}") == intended else flow_text(intended)
+        # The template has done its own escaping, or the scalar is invalid. Leave the text as it is.
         if any("\n" in value.text for value in values):
             self._warn("newlines inside quotes become spaces")
         elif source.startswith('"') and any(re.search(r"\\\w", value.text.replace("\\\\", "")) for value in values):
@@ -236,6 +259,7 @@ class Insertion:
             if value.origin is TextOrigin.YAML:
                 return value.text
             if isinstance(value.value, YamlText):
+                # If the result of `to_yaml` starts a line, align its other lines with the first.
                 prefix = line_prefix(source, match.start())
                 return value.text.replace("\n", "\n" + (prefix if prefix.isspace() else margin))
             lacks_indentation = re.search(rf"\n(?!{margin}| *$)", value.text, re.MULTILINE)
@@ -246,6 +270,7 @@ class Insertion:
             dash = " " * span.parent + "- "
             actual = _parse_scalar(f"{dash}{text}\n") or ""
             intended = self._fill(_parse_scalar(f"{dash}{source}\n") or "")
+            # Trailing newlines are compared only under a header that strips them, such as `|-`.
             ignored = "" if "-" in source[:3] else "\n"
             if actual.rstrip(ignored) != intended.rstrip(ignored) and any(value.text for value in values):
                 self._warn("the block scalar changes the whitespace of an inserted string")
@@ -253,6 +278,7 @@ class Insertion:
 
     def _plain(self, span: Span, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
+        # The text before the scalar on its line. In flow style, a scalar never counts as the start of a line.
         prefix = "[" if span.in_flow else line_prefix(self._draft, span.start)
         if PLACEHOLDERS.fullmatch(source):
             value = values[0].value
@@ -289,6 +315,7 @@ class Insertion:
 
     def _check_type(self, text: str, span: Span) -> str:
         """Quote a string such as `1.10`, or warn about one such as `true`, which YAML would read as another type."""
+        # Kubernetes manifests are not parsed with the strict rules. There, `0644` is an ordinary number.
         is_strict = isinstance(self._rules, StrictRules)
         if text == "<<" or (is_strict and loses_spelling(text)):
             return flow_text(text)
@@ -298,7 +325,8 @@ class Insertion:
         return text
 
     def _check_parts(self, source: str, *, may_be_yaml: bool) -> None:
-        """Report values that are printed in Python's notation, and strings that could not be escaped."""
+        """Report the `Printed.parts` in a scalar. `may_be_yaml` means that the text may be parsed as a structure."""
+        # `| native` can be suggested only if the expression fills the quotes, as in `'{{ x }}'`.
         is_whole_value = source[0] in "'\"" and PLACEHOLDERS.fullmatch(source[1:-1])
         native_fix = "use `| native` to keep the value's type, or `| tojson` for JSON text" if is_whole_value else None
         for line, content in enumerate(source.split("\n"), self._line):
@@ -368,11 +396,13 @@ def _assigned_origins(tree: nodes.Template) -> dict[str, TextOrigin]:
 
 
 def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrigin:
+    """Classify an expression by its syntax: `x` is DATA, `x | join(',')` is COMPUTED, and `x | tojson` is YAML."""
     operands = list(_operands(expression))
     functions = set(map(_called_name, operands))
     variables = [node.name for node in operands if isinstance(node, nodes.Name)]
     literals = [str(node.value) for node in operands if isinstance(node, nodes.Const)]
     maps_yaml_filter = "map" in functions and _YAML_FILTERS.intersection(literals)  # as in `x | map('quote')`
+    # `loop(...)` returns the rendered body of a recursive loop.
     if functions & _YAML_FILTERS or "loop" in functions or maps_yaml_filter:
         return TextOrigin.YAML
 
@@ -381,6 +411,7 @@ def _origin(expression: nodes.Node, assigned: dict[str, TextOrigin]) -> TextOrig
     has_text_operator = any(isinstance(node, nodes.Concat | nodes.Add | nodes.Mod | nodes.Mul) for node in operands)
     if variables and not (has_text_function or has_text_operator):
         return inherited
+    # A quote or backslash in a literal, as in `x | replace("'", "''")`, means that the template does its own escaping.
     if re.search(r"""['"\\]""", "".join(literals)):
         return TextOrigin.YAML
     return max(inherited, TextOrigin.COMPUTED)
@@ -419,6 +450,7 @@ def _may_be_structure(text: str, span: Span, prefix: str, *, has_data: bool) -> 
         return True
     if span.in_flow and re.search(r"[,\[\]{}]", text):
         return True
+    # Text that starts a line may be whole entries, unless it is a variable that serves as a key: `{{ x }}: 1`.
     starts_line = not prefix.strip()
     return starts_line and not (span.is_key and has_data)
 
@@ -446,9 +478,11 @@ def _parse_scalar(text: str) -> str | None:
 def _value_events(text: str) -> list[yaml.Event]:
     """Return the first parser events for VALUE in `key: VALUE`, `- VALUE` or `[VALUE]`, or [] for invalid YAML."""
     try:
+        # A few events suffice to distinguish a single scalar from a structure.
         events = list(islice(yaml.parse(text, Loader=yaml.CBaseLoader), 12))
     except (yaml.YAMLError, UnicodeError):
         return []
+    # Three events open the stream, the document and the collection, and three close them. A mapping adds its key.
     is_mapping = isinstance(events[2], yaml.MappingStartEvent)
     start = 4 if is_mapping else 3
     return events[start:-3]

@@ -1,8 +1,13 @@
 """Compile and run Jinja templates, and map rendered lines to source lines.
 
-Files differ, but their expressions and loops recur. A template is therefore split into pieces, each of which is
-compiled once and rendered once per set of variables. Templates whose pieces interact, through `set`, macros or
-whitespace control, are not split.
+    TemplateEngine().at({"values": {"size": 2}}).render("size: {{ values.size }}")
+
+Rendering first produces a *draft*, which has a placeholder for each value that YAML could misread. An `Insertion` then
+replaces the placeholders with escaped values.
+
+Many files contain the same expressions and loops. A template is therefore split into *pieces*, here `size: ` and
+`{{ values.size }}`. `TemplateEngine` compiles each piece once, and `TemplateContext` renders it once per set of
+variables. Templates whose pieces interact, through `set`, macros or whitespace control, are not split.
 """
 
 import re
@@ -36,10 +41,12 @@ _TAG_OPEN = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
 _BLOCK_OPENERS = frozenset({"for", "if"})
 _BLOCK_CLOSERS = frozenset({"endfor", "endif"})
 
+# A mark is a source line number between two private-use characters. See `_mark_lines`.
 _MARK_START = "\ue000"
 _MARK_END = "\ue001"
 _MARK = re.compile(f"{_MARK_START}(\\d+){_MARK_END}")
 _FILE = "<spec>"
+# In the shell's `${#name}`, Jinja would read `{#` as the start of a comment, so it is disguised during parsing.
 _SHELL_LENGTH = "${#"
 _HIDDEN_SHELL_LENGTH = "${\0#"
 RAW_HINT = "to keep `{{`, `{%` or `{#` as literal text, wrap it in `{% raw %}...{% endraw %}`"
@@ -103,6 +110,7 @@ class TemplateRules(Struct, frozen=True):
     values: str = "the Environment's `values`"
     """Where to define a missing variable."""
     names: str = "`values` and `environment`"
+    """The available variables."""
     text_limit: int = MAX_SIZE
     """The maximum number of rendered characters."""
     step_limit: int = MAX_STEPS
@@ -152,7 +160,7 @@ class TemplateEngine:
         return Insertion(draft, printed, self._rules.scalars, self._rules.raw_hint)
 
     def draft(self, text: str, context: Mapping[str, Any]) -> str:
-        """Render one piece with placeholders for the values that may need escaping. Raises TemplateFailed."""
+        """Render a piece or an unsplit template to a draft. Raises TemplateFailed."""
         template = self._compiled.get(text)
         if template is None:
             template = self._compiled[text] = self._compile(text, marked=False)
@@ -171,6 +179,7 @@ class TemplateEngine:
             marks = _MARK.findall(line)
             if marks:
                 latest_mark = int(marks[-1])
+            # A line that starts with a mark comes from that source line. Any other line gets the latest mark so far.
             lines.append(int(marks[0]) if line.startswith(_MARK_START) else latest_mark)
         return lines
 
@@ -281,7 +290,8 @@ class TemplateContext:
             try:
                 draft = self._draft(source)
             except TemplateFailed:
-                # Comments can only be estimated before rendering, so a template that renders is left unchanged.
+                # The error may be in a YAML comment, such as `# {{ old }}`. Retry without the expressions in comments.
+                # This is only a fallback, because comments cannot be identified reliably before rendering.
                 source = without_commented_expressions(text)
                 if source == text:
                     raise
@@ -323,6 +333,8 @@ class TemplateContext:
         for piece in pieces:
             rendered = piece.text if piece.is_literal else self._render_piece(piece)
             newlines = rendered.count("\n")
+            # `offsets` are the lines of `rendered` that this piece maps, counted from 0. An earlier piece may have
+            # mapped the first one. If a tag leaves the last one empty, the next piece maps it.
             first_offset = len(lines) - newlines_before
             maps_last_line = piece.is_literal or (rendered and not rendered.endswith("\n"))
             offsets = range(first_offset, newlines + 1 if maps_last_line else newlines)
@@ -375,7 +387,7 @@ class _Dialect(NodeTransformer):
     """Restores the shell's `${#`, and makes `values.items` a key lookup unless it is called."""
 
     def generic_visit(self, node: nodes.Node, *args: Any, **kwargs: Any) -> nodes.Node:
-        """Transform a node. The argument is the function that its parent calls, if any."""
+        """Transform a node. If its parent is a call, `args[0]` is the node of the called function."""
         super().generic_visit(node, node.node if isinstance(node, nodes.Call) else None)
         if isinstance(node, nodes.TemplateData):
             node.data = node.data.replace(_HIDDEN_SHELL_LENGTH, _SHELL_LENGTH)
@@ -432,6 +444,7 @@ def _split_template(text: str) -> tuple[Piece, ...] | None:
 
 
 def _append(result: list[Piece], text: str, line: int, *, is_literal: bool) -> int:
+    """Append a piece unless it is empty, and return the line on which the next piece starts."""
     if text:
         result.append(Piece(text, line, is_literal))
     return line + text.count("\n")

@@ -1,8 +1,13 @@
 """The Jinja sandbox with nyl's filters and limits, so that a mistake or a hostile change cannot hang a run.
 
-Jinja's own sandbox only blocks access to Python. This one counts iterations and calls, and charges extra steps for
-large values. An operation that multiplies text, such as `'x' * 10**9`, could exhaust memory in a single step, so the
-size of its result is estimated before it runs.
+Jinja's own sandbox only blocks access to Python. `LimitedEnvironment` adds three limits:
+
+* Time, measured in *steps*. A loop iteration or call costs one step. Large inputs and results are *charged* extra.
+* Memory: the total size of the computed values.
+* The size of one value. An operation such as `'x' * 10**9` could exhaust memory in a single step, so the size of its
+  result is estimated before it runs.
+
+Parse a template, pass the tree to `limited`, compile it, and render it with `run`.
 """
 
 import base64
@@ -26,14 +31,16 @@ MAX_SIZE = 1_000_000
 _MAX_BITS = 4_096
 """The maximum size of an integer."""
 MAX_STEPS = 200_000
-"""The maximum number of loop iterations and calls per rendering."""
+"""The maximum number of steps per rendering."""
 _MAX_ALLOCATED = 512 * 1024 * 1024
 
+# The amount of data that costs one extra step, when it is scanned as an input or returned as a result.
 _SCANNED_VALUES_PER_STEP = 16
 _SCANNED_CHARACTERS_PER_STEP = 16_384
 _RESULT_LENGTH_PER_STEP = 1_024
 
 _PERCENT_FIELD = re.compile(r"%(?:\([^)]*\))?([-+ #.*\d]*).")
+"""A field such as `%-10s` or `%(name)5d`. The group has its flags, width and precision."""
 _SIZED_BY_ARGUMENT = frozenset({"center", "ljust", "rjust", "zfill", "to_bytes", "batch", "slice", "round"})
 
 _NUMBERS = frozenset({int, float, bool, type(None)})
@@ -110,6 +117,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
     def call(self, context: Any, obj: Any, *args: Any, **kwargs: Any) -> Any:
         """Call a function from a template, within the limits."""
         self._add_steps()
+        # Jinja adds `_loop_vars` and `_block_vars` to calls. The function does not receive them.
         arguments = (*args, *(value for name, value in kwargs.items() if name not in ("_loop_vars", "_block_vars")))
         self._charge_inputs(arguments)
         # The sandbox wraps `str.format`, which hides the string that the method is bound to.
@@ -170,6 +178,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
             parameters = args[value_index + 1 :]
             _check_growth("%" if name == "format" else name, value, (*parameters, *kwargs.values()))
             if name == "sum":
+                # `sum(attribute, start=[])` adds lists. It copies the result for each item, which takes quadratic time.
                 start = parameters[1] if len(parameters) > 1 else kwargs.get("start", 0)
                 if not isinstance(start, Number):
                     raise TemplateLimitExceeded("the `sum` filter accepts only numbers")
@@ -230,7 +239,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         return value
 
     def _charge_result(self, value: Any) -> Any:
-        """Charge steps in proportion to a computed value's length."""
+        """Charge steps in proportion to a computed value's length, count its memory, and return it."""
         if isinstance(value, str | bytes | list | tuple | dict | set):
             if len(value) > MAX_SIZE:
                 raise _too_large()
@@ -330,6 +339,7 @@ def _abbreviate(number: int) -> str:
     return f"{number:,}" if number.bit_length() < 100 else f"of {number.bit_length():,} bits"
 
 
+# Each estimator receives the subject and the arguments of an operation, as in `text.replace(*args)`.
 def _replace_size(text: str, args: list[Any]) -> int:
     old = _text(args[0]) if args else ""
     new = _text(args[1]) if len(args) > 1 else ""
@@ -404,8 +414,9 @@ def _length(value: Any) -> int:
 
 
 def _fields_size(text: str, specs: list[str], args: list[Any]) -> int:
-    """Estimate formatted text. An argument counts as a width only if a field takes its width from one."""
+    """Estimate a format string's result. `specs` has each field's options, such as the `>10` of `{:>10}`."""
     widths = _sum_of_numbers(" ".join(specs))
+    # A field such as `%*d` or `{:{}}` takes its width from an argument, so any number in them may be a width.
     dynamic_fields = sum("*" in spec or "{" in spec for spec in specs)
     if dynamic_fields:
         widths += dynamic_fields * _sum_of_numbers(str(args))
@@ -462,7 +473,7 @@ class _CountingList(list[Any]):
 
 
 def _step_cost(value: Any) -> int:
-    """Return a value's cost in steps. Raises TemplateLimitExceeded if it is too large.
+    """Return an input's cost in steps. Raises TemplateLimitExceeded if it is too large.
 
     A shared value counts once per occurrence, because each occurrence is printed, compared and copied.
     """
