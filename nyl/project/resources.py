@@ -32,12 +32,12 @@ COMPONENTS = "components.k8s.nyl/v1"
 BUILT_IN_GROUPS = frozenset({RESOURCES, UNITS, KUBERNETES, BUNDLES, COMPONENTS})
 POINTER = "https://git-lfs.github.com/spec"
 """A placeholder API version that marks a Git LFS pointer."""
-_RESERVED = ("gitops.nyl", "k8s.nyl")
+_RESERVED_DOMAINS = ("gitops.nyl", "k8s.nyl")
 
 PREVIEW_REFS = "refs/nyl-previews/"
 """The prefix of each preview's state ref."""
 
-_OWN = ""
+_OWN_REPOSITORY = ""
 """Identifies the project's repository when it has no URL."""
 
 
@@ -320,7 +320,7 @@ class ProjectIdentity(Struct, frozen=True):
 def is_reserved(api_version: str) -> bool:
     """Return whether an API group is reserved for nyl, in any version."""
     domain = api_version.partition("/")[0].lower()
-    return any(domain == reserved or domain.endswith(f".{reserved}") for reserved in _RESERVED)
+    return any(domain == reserved or domain.endswith(f".{reserved}") for reserved in _RESERVED_DOMAINS)
 
 
 def environment_attestations(document: Mapping[str, Any]) -> tuple[str, ...]:
@@ -363,8 +363,9 @@ def named_repository(
 def repository_location(value: Mapping[str, Any], location: Location | None) -> RepositoryLocation:
     """Read and validate `repoURL` and `publishURL`. Raises NYL-URL-REFUSED."""
     publish = value.get("publishURL")
-    for url in (value["repoURL"], *([publish] if publish is not None else ())):
-        _check_url(url, location)
+    _check_url(value["repoURL"], location)
+    if publish is not None:
+        _check_url(publish, location)
     return RepositoryLocation(value["repoURL"], publish)
 
 
@@ -376,7 +377,7 @@ def spellings(repository: RepositoryLocation | None, own_url: str | None) -> fro
     from nyl.git.config import comparable_url
 
     if repository is None:
-        return frozenset({comparable_url(own_url) if own_url else _OWN})
+        return frozenset({comparable_url(own_url) if own_url else _OWN_REPOSITORY})
     return frozenset(comparable_url(url) for url in (repository.url, repository.pushed_to))
 
 

@@ -59,8 +59,8 @@ def secrets_provider(
     if config.provider is SecretsProviderKind.ENV:
         return VariableSecrets(environ)
     if config.has_placeholder:
-        # No environment is selected, as in `nyl render`. Helm can still use its own logins.
-        return _ReadOnce(dict, "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name")
+        source = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
+        return _ReadOnce(read=dict, source=source)
     if config.provider is SecretsProviderKind.COMMAND:
         return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
     name = config.file or ""
@@ -74,7 +74,8 @@ def how_to_set(provider: SecretsProvider, key: str) -> str:
     """Return the instruction for setting a secret, such as "set `NYL_SECRET_DB_PASSWORD`"."""
     if isinstance(provider, VariableSecrets):
         return f"set `{variable_of(key)}`"
-    return f"set it in {provider.source if isinstance(provider, _ReadOnce) else 'the secrets provider'}"
+    source = provider.source if isinstance(provider, _ReadOnce) else "the secrets provider"
+    return f"set it in {source}"
 
 
 class _ReadOnce:
@@ -179,7 +180,8 @@ def _sops_error(name: str, exit_code: int, text: str | None) -> NylError:
         fix = f"set a key, such as `SOPS_AGE_KEY`, that needs no passphrase, because nyl cannot prompt; {see_error}"
         return unavailable(f"sops has no usable key for {name}", fix)
     has_conflict = text is not None and MERGE_CONFLICT.search(text)
-    if problem := ("conflict markers" if has_conflict else _SOPS_INTEGRITY_ERRORS.get(exit_code)):
+    problem = "conflict markers" if has_conflict else _SOPS_INTEGRITY_ERRORS.get(exit_code)
+    if problem:
         fix = f"restore the file from Git, and repeat the change with `sops edit`; {see_error}"
         return unavailable(f"{name} was edited or merged without sops ({problem})", fix)
     if text is not None and SOPS_MARKER not in text:
@@ -240,7 +242,8 @@ def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
     for binding in parse_stream(io.StringIO(data.decode("utf-8-sig"), newline=None)):
         if binding.error:
             text = binding.original.string
-            line = binding.original.line + text.removesuffix(text.lstrip()).count("\n")
+            leading_whitespace = text.removesuffix(text.lstrip())
+            line = binding.original.line + leading_whitespace.count("\n")
             raise unavailable(f"{what}, line {line}, is not a valid .env entry", "write KEY=value and close all quotes")
         if binding.key is not None and binding.value is not None:
             values[binding.key] = _quoted_value(binding.original.string) or binding.value
@@ -252,8 +255,9 @@ def _quoted_value(entry: str) -> str | None:
     match = _QUOTED_VALUE.match(entry)
     if match is None:
         return None
-    escapes = _ESCAPES[match[1]]
-    return re.sub(r"\\(.)", lambda escape: escapes.get(escape[1], escape[0]), match[2])
+    quote, text = match.groups()
+    escapes = _ESCAPES[quote]
+    return re.sub(r"\\(.)", lambda escape: escapes.get(escape[1], escape[0]), text)
 
 
 def unavailable(sentence: str, fix: str) -> NylError:

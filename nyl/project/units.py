@@ -26,14 +26,15 @@ def intended_reference_key(key: str, body: object) -> str | None:
 
     The key must be similar and the value must look like a reference, so `from_unit: kg` remains ordinary data.
     """
-    body = body[0] if isinstance(body, list) and body else body
+    if isinstance(body, list) and body:  # a list is judged by its first item
+        body = body[0]
     if not isinstance(body, Mapping) or key in REFERENCE_KEYS:
         return None
     if "unit" in body and any(str(name).startswith(("output", "artifact")) for name in body):
         intended = "fromUnit"
-        if key.startswith("from") and key != "from" and len(body) == 2:  # such as `fromOutput`
+        if key.startswith("from") and key != "from" and len(body) == 2:
             return intended
-    elif body.keys() - {"path"} == {"value"} and isinstance(body["value"], str):
+    elif body.keys() in ({"value"}, {"path", "value"}) and isinstance(body["value"], str):
         intended = "fromPromotion"
     else:
         return None
@@ -200,6 +201,7 @@ class RenderedUnit(Struct, frozen=True):
     """Maps environment variable names to secret keys."""
     moved_from: str | None = None
     """The last name in `spec.movedFrom`."""
+
     derived: tuple[UnitAddress, ...] = ()
     """The units of the directories that the unit's files require, as seen from its environment."""
     followed: tuple[UnitAddress, ...] = ()

@@ -11,9 +11,10 @@ from nyl.core.codes import Code
 from nyl.core.diagnostics import Location, NylError
 from nyl.core.yaml.io import load_document
 
-_MARKER = re.compile(r"^(?:---|\.\.\.)(?!\S)", re.MULTILINE)
+_DOCUMENT_MARKER = re.compile(r"^(?:---|\.\.\.)(?!\S)", re.MULTILINE)
 _COMMENT = re.compile(r"[ \t]*(?<!\S)#.*")
-_STEP = "  "
+_INDENT_STEP = "  "
+_END_OF_LIST = None
 _Value = str | list[str]
 """A string that needs no quotes, or a non-empty sorted list of them."""
 
@@ -26,8 +27,7 @@ def set_fields(data: bytes, location: Location, fields: Mapping[tuple[str, ...],
     whole = data.decode()
     lines = whole.split("\n")
     position = sum(len(line) + 1 for line in lines[: location.line - 1])
-    # The file's other documents can be templates, which are not valid YAML.
-    markers = [match.start() for match in _MARKER.finditer(whole)]
+    markers = [match.start() for match in _DOCUMENT_MARKER.finditer(whole)]
     start = max((marker for marker in markers if marker <= position), default=0)
     end = min((marker for marker in markers if marker > position), default=len(whole))
     text = whole[start:end].replace("\r\n", "\n")
@@ -48,7 +48,7 @@ def _set_checked(text: str, path: Sequence[str], value: _Value, location: Locati
         if load_document(edited.encode(), location.file) == expected:
             return edited
     except (NylError, yaml.YAMLError):
-        pass
+        pass  # the edit made the document invalid, which is reported like any other unwanted change
     field = ".".join(path)
     message = f"{location}: cannot set `{field}` without changing other values."
     fix = f"write `{'.'.join(path[:-1])}` without YAML anchors, aliases or merge keys"
@@ -65,7 +65,8 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
     for depth, name in enumerate(path):
         entry = next(((key, child) for key, child in node.value if key.value == name), None)
         if entry is None:
-            return _insert(text, node, path[depth:], value)
+            insert = _insert_in_flow_mapping if node.flow_style else _insert_in_block_mapping
+            return insert(text, node, path[depth:], value)
         key, node = entry
     start = node.start_mark.index
     end = _content_end(text, node)
@@ -74,49 +75,75 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
         return f"{text[:start]}{quote}{value}{quote}{text[end:]}"
     if node.flow_style:
         indent = _indent(text, key.start_mark.index)
-        items = "".join(f"{indent}{_STEP}{line}\n" for line in _list_lines(text, node, end, value))
+        items = "".join(f"{indent}{_INDENT_STEP}{line}\n" for line in _list_lines(text, node, end, value))
         return f"{text[:start]}[\n{items}{indent}]{text[end:]}"
-    start = text.rfind("-", 0, node.value[0].start_mark.index)
-    end = _line_end(text, end)
-    return text[:start] + f"\n{_indent(text, start)}".join(_list_lines(text, node, end, value)) + text[end:]
+    first_dash = text.rfind("-", 0, node.value[0].start_mark.index)
+    line_end = _line_end(text, end)
+    line_break = f"\n{_indent(text, first_dash)}"
+    return text[:first_dash] + line_break.join(_list_lines(text, node, line_end, value)) + text[line_end:]
 
 
-def _insert(text: str, mapping: Any, path: Sequence[str], value: _Value) -> str:
-    """Append the first key of `path` to a mapping, in the mapping's style."""
-    if mapping.flow_style:
-        position = _content_end(text, mapping.value[-1][1]) if mapping.value else mapping.end_mark.index - 1
-        indent = _indent(text, position)
-        if not isinstance(value, str):
-            value = "[\n" + "".join(f"{indent}{_STEP}{item},\n" for item in value) + f"{indent}]"
-        added = (", " if mapping.value else "") + ": {".join(path) + f": {value}" + "}" * (len(path) - 1)
+def _insert_in_flow_mapping(text: str, mapping: Any, path: Sequence[str], value: _Value) -> str:
+    """Append a missing field. With the path `b.c`, `{a: 1}` becomes `{a: 1, b: {c: VALUE}}`."""
+    if mapping.value:
+        _last_key, last_value = mapping.value[-1]
+        position = _content_end(text, last_value)
+        separator = ", "
     else:
-        position = _line_end(text, _content_end(text, mapping))
-        indents = [" " * mapping.value[0][0].start_mark.column + _STEP * depth for depth in range(len(path))]
-        added = "".join(f"\n{indent}{key}:" for indent, key in zip(indents, path, strict=True))
-        added += f" {value}" if isinstance(value, str) else "".join(f"\n{indents[-1]}- {item}" for item in value)
+        position = mapping.end_mark.index - 1  # before the `}`
+        separator = ""
+    indent = _indent(text, position)
+    if not isinstance(value, str):
+        value = "[\n" + "".join(f"{indent}{_INDENT_STEP}{item},\n" for item in value) + f"{indent}]"
+    nested_keys = ": {".join(path)
+    closing_braces = "}" * (len(path) - 1)
+    return f"{text[:position]}{separator}{nested_keys}: {value}{closing_braces}{text[position:]}"
+
+
+def _insert_in_block_mapping(text: str, mapping: Any, path: Sequence[str], value: _Value) -> str:
+    """Append a missing field after the mapping's last line, with one line for each key of `path`."""
+    position = _line_end(text, _content_end(text, mapping))
+    first_key, _first_value = mapping.value[0]
+    indents = [" " * first_key.start_mark.column + _INDENT_STEP * depth for depth in range(len(path))]
+    added = "".join(f"\n{indent}{key}:" for indent, key in zip(indents, path, strict=True))
+    if isinstance(value, str):
+        added += f" {value}"
+    else:
+        added += "".join(f"\n{indents[-1]}- {item}" for item in value)
     return text[:position] + added + text[position:]
 
 
 def _list_lines(text: str, sequence: Any, end: int, items: Sequence[str]) -> Iterator[str]:
     """Yield one line per item, with the comments above and beside it. A removed item loses the comment beside it."""
-    above: dict[str | None, list[str]] = defaultdict(list)
-    beside: dict[str, str] = {}
-    position = sequence.start_mark.index
-    previous = None
-    for node in (*sequence.value, None):
-        for comment in _COMMENT.finditer(text, position, node.start_mark.index if node else end):
-            if previous is not None and "\n" not in text[position : comment.start()]:
-                beside[previous] = comment[0]
-            else:
-                above[node.value if node else None].append(comment[0].strip())
-        if node:
-            position = node.end_mark.index
-            previous = node.value
-    for item in sorted({*items, *(node.value for node in sequence.value)}):
+    above, inline = _list_comments(text, sequence, end)
+    old_items = (node.value for node in sequence.value)
+    for item in sorted({*items, *old_items}):
         yield from above[item]
         if item in items:
-            yield (f"{item}," if sequence.flow_style else f"- {item}") + beside.get(item, "")
-    yield from above[None]
+            line = f"{item}," if sequence.flow_style else f"- {item}"
+            yield line + inline.get(item, "")
+    yield from above[_END_OF_LIST]
+
+
+def _list_comments(text: str, sequence: Any, end: int) -> tuple[dict[str | None, list[str]], dict[str, str]]:
+    """Return the comment lines above each item, and the comment at the end of each item's line."""
+    above: dict[str | None, list[str]] = defaultdict(list)
+    inline: dict[str, str] = {}
+    gap_start = sequence.start_mark.index
+    previous_item = None
+    for node in (*sequence.value, None):
+        gap_end = node.start_mark.index if node else end
+        next_item = node.value if node else _END_OF_LIST
+        for comment in _COMMENT.finditer(text, gap_start, gap_end):
+            is_on_same_line = "\n" not in text[gap_start : comment.start()]
+            if previous_item is not None and is_on_same_line:
+                inline[previous_item] = comment[0]
+            else:
+                above[next_item].append(comment[0].strip())
+        if node:
+            gap_start = node.end_mark.index
+            previous_item = node.value
+    return above, inline
 
 
 def _content_end(text: str, node: Any) -> int:

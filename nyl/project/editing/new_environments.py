@@ -77,11 +77,9 @@ def _nested(key: str, children: Sequence[SpecText]) -> SpecText:
     body = "".join(child.text for child in children)
     has_value = any(not line.lstrip().startswith("#") for line in body.splitlines())
     heading = _key_line(key) if has_value else _commented(_key_line(key))
-    return SpecText(
-        heading + indent(body, _INDENT),
-        tuple(field for child in children for field in child.copied),
-        tuple(field for child in children for field in child.unset),
-    )
+    copied = tuple(field for child in children for field in child.copied)
+    unset = tuple(field for child in children for field in child.unset)
+    return SpecText(heading + indent(body, _INDENT), copied, unset)
 
 
 def _all_agree(mappings: Sequence[_Values], key: str) -> bool:

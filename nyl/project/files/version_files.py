@@ -15,7 +15,7 @@ ReadFile = Callable[[str], bytes | None]
 ListFiles = Callable[[str], Iterable[str]]
 """Returns the paths of the files in a directory, from the repository root."""
 
-_EXACT = re.compile(r"v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)")
+_EXACT_VERSION = re.compile(r"v?(\d+\.\d+\.\d+(?:-[0-9A-Za-z.-]+)?)")
 _COMMENT = re.compile("#.*")
 _ATTRIBUTES = re.compile(
     r"""
@@ -26,7 +26,7 @@ _ATTRIBUTES = re.compile(
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
 """The other alternatives skip strings, comments and heredocs."""
-_RELEASES = {"Terraform": VersionRange(), "OpenTofu": VersionRange.parse(">= 1.6.0")}
+_EXISTING_VERSIONS = {"Terraform": VersionRange(), "OpenTofu": VersionRange.parse(">= 1.6.0")}
 
 
 class VersionFile(Struct, frozen=True):
@@ -42,37 +42,43 @@ def nearest_version_file(kind: str, directory: str, read: ReadFile) -> VersionFi
     The file in the repository root does not count. It selects the version that comes first on PATH.
     """
     module = PurePosixPath(directory)
-    for each in (module, *module.parents):
-        path = str(each / f".{kind.lower()}-version")
-        if each.name and (content := read(path)) is not None:
-            match = _EXACT.fullmatch(_COMMENT.sub("", content.decode(errors="replace")).strip())
+    for candidate in (module, *module.parents):
+        path = str(candidate / f".{kind.lower()}-version")
+        is_repository_root = not candidate.name
+        content = None if is_repository_root else read(path)
+        if content is not None:
+            match = _EXACT_VERSION.fullmatch(_COMMENT.sub("", content.decode(errors="replace")).strip())
             return VersionFile(path, match[1]) if match else None
     return None
 
 
 def module_version(kind: str, files: Iterable[str], read: ReadFile) -> VersionFile | None:
     """Return the exact `required_version` of the module in a directory that has these files, unless they disagree."""
-    found = {version: path for path in _loaded_files(kind, files) for version in _exact_versions(read(path) or b"")}
-    if len(found) != 1:
+    paths_by_version = {}
+    for path in _loaded_files(kind, files):
+        for version in _exact_versions(read(path) or b""):
+            paths_by_version[version] = path
+    if len(paths_by_version) != 1:
         return None
-    [(version, path)] = found.items()
+    [(version, path)] = paths_by_version.items()
     return VersionFile(path, version)
 
 
 def _loaded_files(kind: str, files: Iterable[str]) -> list[str]:
     paths = {path for path in files if not posixpath.basename(path).startswith(".")}
-    loaded = {path for path in paths if path.endswith((".tf", ".tf.json"))}
-    if kind == "OpenTofu":
-        own = {path for path in paths if path.endswith((".tofu", ".tofu.json"))}
-        loaded = own | (loaded - {".tf".join(path.rsplit(".tofu", 1)) for path in own})
-    return sorted(loaded)
+    tf_files = {path for path in paths if path.endswith((".tf", ".tf.json"))}
+    if kind != "OpenTofu":
+        return sorted(tf_files)
+    tofu_files = {path for path in paths if path.endswith((".tofu", ".tofu.json"))}
+    replaced_tf_files = {".tf".join(path.rsplit(".tofu", 1)) for path in tofu_files}
+    return sorted(tofu_files | (tf_files - replaced_tf_files))
 
 
 def _exact_versions(content: bytes) -> list[str]:
     if b"required_version" not in content:
         return []
     constraints = (match["constraint"] or "" for match in _ATTRIBUTES.finditer(content.decode(errors="replace")))
-    return [exact[1] for text in constraints if (exact := _EXACT.fullmatch(text.strip("= ")))]
+    return [exact[1] for text in constraints if (exact := _EXACT_VERSION.fullmatch(text.strip("= ")))]
 
 
 def required_version(kind: str, spec: Mapping[str, Any], folder: str, read: ReadFile, files_in: ListFiles) -> str:
@@ -90,19 +96,21 @@ def accepted_versions(
     kind: str, spec: Mapping[str, Any], folder: str, read: ReadFile, files_in: ListFiles
 ) -> VersionRange:
     """Return the releases that a unit's module and the local modules that it calls accept."""
-    accepted = _RELEASES[kind]
+    accepted = _EXISTING_VERSIONS[kind]
     root = module_directory(spec, folder)
     directories = [] if root is None else [root]
     for directory in directories:  # grows with each module that is called
         paths = _loaded_files(kind, files_in(directory))
         if spec.get("terragrunt"):
-            paths.append(posixpath.join(directory, "terragrunt.hcl"))  # for its `source`
+            paths.append(posixpath.join(directory, "terragrunt.hcl"))  # its `source` may be a local module
         for path in paths:
             for match in _ATTRIBUTES.finditer((read(path) or b"").decode(errors="replace")):
                 if match["constraint"]:
                     accepted &= VersionRange.parse(match["constraint"])
-                elif match["local_source"] and (child := _joined(directory, match["local_source"])) not in directories:
-                    directories.append(child)
+                elif match["local_source"]:
+                    called_module = _joined(directory, match["local_source"])
+                    if called_module not in directories:
+                        directories.append(called_module)
     return accepted
 
 
