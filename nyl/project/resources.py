@@ -1,7 +1,13 @@
-"""The types of a project's resources, such as Environments, GitRepositories, PromotionPaths and Policies.
+"""The types of a project's resources: the YAML documents that declare Environments, Policies and so on.
 
-Repository references, named or inline, resolve to these types. The module also defines the API groups, the cached
-result of parsing a file, and the project identity that states and trees record.
+Loading a project takes two steps, and this module has the result types of both:
+
+1. Each file is parsed separately into a `FileRecord`, which is cached and contains the other `...Record` types.
+2. The records of all files are combined into types such as `Environment` and `PromotionPath`. A field that refers to a
+   repository, by name or by URL, becomes a `RepositoryLocation` through `resolve_repository`.
+
+A document's *envelope* is its `apiVersion`, `kind` and `metadata`. It is always plain YAML, whereas the `spec` of some
+kinds is a template that is rendered later.
 """
 
 from collections.abc import Mapping
@@ -16,22 +22,24 @@ from nyl.core.diagnostics import Location, NylError
 from nyl.core.text import suggest
 
 RESOURCES = "gitops.nyl/v1"
+"""The `apiVersion` of Environments, GitRepositories, PromotionPaths and Policies."""
 SAVED_RUN = "SavedRun"
-"""The kind of the file with a run's unpushed results. It is not a declaration."""
+"""The `kind` of the file in which a run saves results that it could not push. The file declares no resource."""
 UNITS = "units.gitops.nyl/v1"
-"""The API group of the built-in unit kinds."""
+"""The `apiVersion` of the built-in unit kinds."""
 FORMAT = 7
-"""The cache version. Increase it when the records, or the checks that precede caching, change."""
+"""The version of cached `FileRecord`s. Increase it when a record type changes, or a check that runs during parsing."""
 
 KUBERNETES = "k8s.gitops.nyl/v1"
+"""The `apiVersion` of nyl's resources for Kubernetes, such as ApplicationGroups."""
 BUNDLES = "k8s.nyl/v1"
-"""The API group of documents in Release bundles."""
+"""The `apiVersion` of nyl's documents among a Release's manifests, such as HelmCharts."""
 RELEASES = frozenset({BUNDLES, KUBERNETES})
-"""The API groups that a Release may use."""
+"""The API versions that a Release may use."""
 COMPONENTS = "components.k8s.nyl/v1"
 BUILT_IN_GROUPS = frozenset({RESOURCES, UNITS, KUBERNETES, BUNDLES, COMPONENTS})
 POINTER = "https://git-lfs.github.com/spec"
-"""A placeholder API version that marks a Git LFS pointer."""
+"""Not a real API version. In `FileRecord.foreign`, it marks a file that is only a Git LFS pointer."""
 _RESERVED_DOMAINS = ("gitops.nyl", "k8s.nyl")
 
 PREVIEW_REFS = "refs/nyl-previews/"
@@ -79,12 +87,13 @@ class GroupRecord(Struct, frozen=True, array_like=True):
 
 
 class ReleaseRecord(Struct, frozen=True, array_like=True):
-    """A Release's literal part: its envelope and `spec.inputs` (None if absent)."""
+    """The parts of a Release that are not a template: its envelope, and `spec.inputs` or None."""
 
     document: Mapping[str, Any]
     inputs: Any
     line: int
     index: int
+    """The document's zero-based position in the file."""
 
     @property
     def name(self) -> str:
@@ -93,15 +102,16 @@ class ReleaseRecord(Struct, frozen=True, array_like=True):
 
 
 class FileRecord(Struct, frozen=True, array_like=True):
-    """A file's documents. `foreign` lists unknown API versions, or only `POINTER` for a Git LFS pointer."""
+    """The documents of one file."""
 
     resources: tuple[ResourceRecord, ...] = ()
     units: tuple[UnitRecord, ...] = ()
     foreign: tuple[str, ...] = ()
+    """The file's unknown API versions, which an installed driver may provide. `(POINTER,)` for a Git LFS pointer."""
     groups: tuple[GroupRecord, ...] = ()
     releases: tuple[ReleaseRecord, ...] = ()
     has_mistyped: bool = False
-    """Whether a document has a mistyped nyl envelope."""
+    """Whether a document seems meant for nyl, but has a typo in its envelope."""
 
 
 class DriftRepair(StrEnum):
@@ -117,7 +127,7 @@ class EnvironmentSource(Struct, frozen=True):
     revision: str | None = None
     commit: str | None = None
     promotion_path: str | None = None
-    """`fromPromotion.path`: the PromotionPath whose record provides the commit."""
+    """`fromPromotion.path`: the environment runs from the commit that was last promoted along this PromotionPath."""
     is_preview: bool = False
     """Whether `commit` is the one that `nyl preview up` last deployed."""
 
@@ -149,8 +159,9 @@ class StateLocation(Struct, frozen=True):
     """Full ref name, such as refs/heads/nyl/dev/desired."""
     observed_ref: str = ""
     path: str = ""
-    """The directory in the refs, without leading or trailing slashes; '' is the root."""
+    """The state's directory in the commits of both refs, without leading or trailing slashes; '' is the root."""
     coordination_prefix: str = "refs/nyl"
+    """The prefix of the environment's other refs, such as its lease and its run refs."""
     is_disposable: bool = False
     """Whether the refs are deleted with the environment, and may later contain an unrelated state."""
 
@@ -193,7 +204,7 @@ class Environment(Struct, frozen=True):
     source: EnvironmentSource
     state: StateLocation
     protected_refs: tuple[str, ...] | None
-    """None: the default branch."""
+    """The refs that a source commit must be reachable from. None means the default branch."""
     allow_unprotected_source: bool
     drift_repair: DriftRepair
     admission: Admission
@@ -201,7 +212,7 @@ class Environment(Struct, frozen=True):
     document: Mapping[str, Any] = {}
     """The merged resource without repository URLs, available in templates as `environment`."""
     template: str | None = None
-    """The EnvironmentTemplate of a deployed preview, or of a sample that validation renders."""
+    """The name of the EnvironmentTemplate, for a preview or for the sample with which validation tests a template."""
 
     @property
     def is_preview(self) -> bool:
@@ -227,6 +238,7 @@ class EnvironmentTemplate(Struct, frozen=True):
     ttl: timedelta
     location: Location
     requires_claims: bool = False
+    """Whether each Command that has a `teardown` must also list its `claims`."""
 
 
 class EnvironmentGroup(Struct, frozen=True):
@@ -239,7 +251,7 @@ class EnvironmentGroup(Struct, frozen=True):
 
 
 class EvidenceLevel(StrEnum):
-    """The evidence that a PromotionPath requires."""
+    """The evidence that a version needs before a PromotionPath can promote it."""
 
     PUBLISHED = "published"
     """Receipts are enough."""
@@ -248,7 +260,7 @@ class EvidenceLevel(StrEnum):
 
 
 class ValueSelector(Struct, frozen=True, omit_defaults=True):
-    """Selects a value from a source unit. Exactly one of `output`, `artifact` and `input` is set."""
+    """Selects a unit's value to promote. Exactly one of `output`, `artifact` and `input` is set."""
 
     unit: str
     output: str | None = None
@@ -275,7 +287,10 @@ class PromotionPath(Struct, frozen=True):
     values: Mapping[str, ValueSelector]
     location: Location
     plan_pull_requests: bool | None = None
-    """None plans nothing, like False, but warns about a change that has no plan."""
+    """Whether a pull request also gets a plan for `to_environment`.
+
+    If the field is omitted (None), there is no plan, and nyl warns about units that change only in that environment.
+    """
 
 
 class Enforcement(StrEnum):
@@ -293,7 +308,7 @@ class Policy(Struct, frozen=True):
     spec: Mapping[str, Any]
     enforcement: Enforcement
     files: tuple[str, ...] | None
-    """None selects the whole repository."""
+    """Globs of the files in the program's checkout. None selects the whole repository."""
     timeout: timedelta
     environment_labels: Mapping[str, str]
     unit_labels: Mapping[str, str]
@@ -309,7 +324,7 @@ class Policy(Struct, frozen=True):
 
 
 class ProjectIdentity(Struct, frozen=True):
-    """A directory in a repository."""
+    """A project's repository and directory. States and rendered manifests record it to identify their project."""
 
     path: str
     """The directory of nyl.toml, relative to the repository root; '' is the root."""
@@ -370,9 +385,9 @@ def repository_location(value: Mapping[str, Any], location: Location | None) -> 
 
 
 def spellings(repository: RepositoryLocation | None, own_url: str | None) -> frozenset[str]:
-    """Return the normalized fetch and push URLs. Two repositories that share one are the same.
+    """Return a repository's normalized fetch and push URLs. Two locations with a URL in common are the same repository.
 
-    None means the project's repository, at `own_url`.
+    If `repository` is None, it is the project's repository, whose URL is `own_url`.
     """
     from nyl.git.config import comparable_url
 

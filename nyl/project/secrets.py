@@ -1,6 +1,10 @@
 """Read secrets from environment variables, a Git-ignored file, sops or a command.
 
-Secrets are read when a unit first needs one, and then cached. Errors never include a value or provider output.
+`secrets_provider` creates the provider that [secrets] in nyl.toml selects, and callers then use `get(["db.password"])`.
+The `env` provider looks up `NYL_SECRET_DB_PASSWORD`. The others read all their secrets when a unit first needs one,
+with `read_file`, `read_sops` or `read_command`, and parse them with `secret_values`.
+
+Errors never include a secret's value or a program's output.
 """
 
 import io
@@ -27,7 +31,7 @@ SOPS_MARKER = "ENC["
 
 _SOPS_SUFFIXES = (".yaml", ".yml", ".json", ".env", ".ini")
 """SOPS reads a file with any other suffix as JSON."""
-# See cmd/sops/codes/codes.go in the source of SOPS.
+# Exit codes, from cmd/sops/codes/codes.go in the source of SOPS.
 _SOPS_KEY_UNAVAILABLE = 128
 _SOPS_INTEGRITY_ERRORS = {24: "invalid MAC", 25: "invalid value", 51: "MAC mismatch", 52: "no MAC"}
 
@@ -36,6 +40,7 @@ _TIMEOUT_SECONDS = 60.0
 _DOTENV = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s|#[^\n]*\n)*(?:export[ \t]+)?[\w.-]+[ \t]*=")
 """Matches text whose first entry is `KEY=`."""
 _QUOTED_VALUE = re.compile(r"""[^=]*=[^\S\n]*(["'])((?:\\.|(?!\1)[^\\])*)\1""", re.DOTALL)
+"""Matches `KEY="value"` or `KEY='value'`, and captures the quote and the text inside the quotes."""
 _ESCAPES = {'"': {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\"}, "'": {"'": "'"}}
 """The escape sequences inside each kind of quotes."""
 RunProgram = Callable[[Sequence[str], float], bytes]
@@ -59,6 +64,8 @@ def secrets_provider(
     if config.provider is SecretsProviderKind.ENV:
         return VariableSecrets(environ)
     if config.has_placeholder:
+        # The file or command depends on the environment, but none is selected, as in `nyl render`. The provider then
+        # has no secrets. That is not an error, because Helm may be able to download a chart with its own credentials.
         source = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
         return _ReadOnce(read=dict, source=source)
     if config.provider is SecretsProviderKind.COMMAND:
@@ -83,6 +90,7 @@ class _ReadOnce:
 
     def __init__(self, read: Callable[[], Mapping[str, str]], source: str) -> None:
         self.source = source
+        """Completes the instruction "set it in ..." of `how_to_set`."""
         self._read = read
         self._lock = threading.Lock()
         self._values: Mapping[str, str] | None = None
@@ -173,7 +181,7 @@ def read_sops(path: Path, run: RunProgram, name: str = "") -> dict[str, str]:
 
 
 def _sops_error(name: str, exit_code: int, text: str | None) -> NylError:
-    """Explain a failure from the exit code and the file's text. The error output of sops can quote a secret."""
+    """Explain a failure from the exit code and the file's text. The stderr of sops is unused: it can quote a secret."""
     quoted = shlex.quote(name)
     see_error = f"run `sops --decrypt {quoted} > /dev/null` to see the error"
     if exit_code == _SOPS_KEY_UNAVAILABLE:
@@ -209,10 +217,10 @@ def _program_error(program: str, error: OSError) -> NylError:
 
 
 def secret_values(data: bytes, what: str) -> dict[str, str]:
-    """Parse secrets from .env, YAML or JSON, joining nested keys with dots. `what` describes the source in errors.
+    """Parse secrets from .env, YAML or JSON. `what` describes the source in errors. Raises NYL-SECRET-UNAVAILABLE.
 
-    Integers and booleans become strings. Nulls, lists and floats, whose text YAML may change, are skipped. Raises
-    NYL-SECRET-UNAVAILABLE.
+    `db: {port: 5432}` becomes `{"db.port": "5432"}`. Booleans become strings too. Nulls and lists are skipped, and so
+    are floats, because a parsed float may not convert back to the text in the file.
     """
     from nyl.core.yaml.io import load_documents
 
@@ -251,7 +259,10 @@ def _dotenv_values(data: bytes, what: str) -> dict[str, str]:
 
 
 def _quoted_value(entry: str) -> str | None:
-    """Decode an entry's value if it is quoted. python-dotenv also decodes sequences such as `\\b` in a password."""
+    """Return the value of a quoted entry such as `KEY="a\\nb"`, or None if it has no quotes.
+
+    This decodes only `_ESCAPES`. python-dotenv also decodes sequences such as `\\b`, which would corrupt a password.
+    """
     match = _QUOTED_VALUE.match(entry)
     if match is None:
         return None
@@ -276,5 +287,6 @@ def _flatten(value: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]
             yield name, str(item)
 
 
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
+# Import paths of earlier releases, such as `nyl.project.secrets.files`, are redirected to this module. Python attempts
+# such an import only if this module looks like a package, which requires `__path__`.
 __path__: list[str] = []

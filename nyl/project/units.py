@@ -1,4 +1,20 @@
-"""Types for unit documents and rendered units."""
+"""The types that describe a unit, from its YAML document to its rendered spec.
+
+    apiVersion: units.gitops.nyl/v1
+    kind: Command
+    metadata: {name: migrate}
+    spec:
+      command: [./migrate.sh, "{{ values.schema }}"]
+      env:
+        values:
+          PGHOST: {fromUnit: {unit: database, output: host}}
+
+1. Loading the project produces a `UnitDocument`. It has the kind and metadata, but its `spec` is still a template.
+2. Rendering that template for an environment fills in `{{ values.schema }}`, and produces a `RenderedUnit`.
+3. Later, the engine *resolves* the spec: it replaces each *reference*, such as `fromUnit`, with its value.
+
+The functions that take a `spec` also accept one that was read from nyl's state.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,19 +28,20 @@ from nyl.core.diagnostics import Location
 from nyl.git.config import comparable_url
 
 COMMON_REFERENCE_FIELDS = ("/env/values",)
-"""Pointers of the fields that accept references in every kind."""
+"""The JSON pointers of the spec fields that accept references in every kind."""
 
 REFERENCE_KEYS = frozenset({"fromUnit", "fromPromotion"})
 """The keys that make a mapping in a unit's spec a reference."""
 
 _MIN_SIMILARITY = 0.85
-"""Accepts `formUnit` as a typo, but not `fromProduction`."""
+"""High enough that `formUnit` counts as a typo of a reference key, and `fromProduction` does not."""
 
 
 def intended_reference_key(key: str, body: object) -> str | None:
-    """Return `fromUnit` or `fromPromotion` if a mapping entry is a misspelt reference.
+    """Return `fromUnit` or `fromPromotion` if the mapping entry `key: body` is a misspelt reference.
 
-    The key must be similar and the value must look like a reference, so `from_unit: kg` remains ordinary data.
+    `formUnit: {unit: db, output: host}` is one. The key must be similar and the body must look like that of a
+    reference, so `from_unit: kg` remains ordinary data.
     """
     if isinstance(body, list) and body:  # a list is judged by its first item
         body = body[0]
@@ -32,6 +49,7 @@ def intended_reference_key(key: str, body: object) -> str | None:
         return None
     if "unit" in body and any(str(name).startswith(("output", "artifact")) for name in body):
         intended = "fromUnit"
+        # A body with exactly these two fields needs no similar key, as in `fromOutput: {unit: db, output: host}`.
         if key.startswith("from") and key != "from" and len(body) == 2:
             return intended
     elif body.keys() in ({"value"}, {"path", "value"}) and isinstance(body["value"], str):
@@ -45,14 +63,14 @@ def intended_reference_key(key: str, body: object) -> str | None:
 
 
 class DeletionPolicy(StrEnum):
-    """What happens to a unit's resources when it leaves the ownership set."""
+    """What happens to a unit's resources when the unit is removed or disabled."""
 
     TEARDOWN = "Teardown"
     RETAIN = "Retain"
 
 
 class ApprovalBinding(StrEnum):
-    """The subject of an approval."""
+    """The hash that an approval is valid for."""
 
     KEY = "key"
     """The execution key."""
@@ -88,7 +106,7 @@ class AttestationDeclaration(Struct, frozen=True):
 
 
 def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclaration]:
-    """Return the attestations that a rendered, resolved or stored spec declares, by name."""
+    """Return the attestations that a spec declares, by name."""
     field = spec.get("attestations")
     if not isinstance(field, list):  # A kind may define its own field with this name.
         return {}
@@ -102,26 +120,31 @@ TERRAFORM_KINDS = ("Terraform", "OpenTofu")
 IMAGE_KIND = "OciImage"
 PUBLICATION_KIND = "KubernetesPublication"
 DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
-"""A field that nyl adds to a Terragrunt unit's spec, for each dependency without a unit in its environment or spec.
+"""A spec field that nyl adds to a Terragrunt unit, to stop the teardown of the units that it depends on.
 
-No unit of such a directory is torn down. Deleting a producer's unit file would otherwise delete its protection too.
+It lists the directories of the `dependency` blocks for which neither the unit's environment nor its `dependsOn` has a
+unit. Suppose that `app` depends on `../net`, and the file that declares the unit `net` is deleted. `app` no longer has
+a dependency on `net`, but this field lists the directory, so nyl does not tear down `net`.
 """
 DEPENDENCY_RESOURCES = "dependsOnResources"
-"""The field that nyl adds to a spec for the resources that the unit reads and that match no declared unit.
+"""A spec field in which nyl lists the resources that a unit reads, but that belong to no declared unit.
 
-They may belong to a removed or disabled unit, whose teardown must wait.
+For example, the unit may read the Terraform state of a removed or disabled unit, whose teardown must then wait.
 """
 INFERRED = "inferred"
-"""Marks the entries that nyl adds to `dependsOn` for `RenderedUnit.inferred`, so that the state shows them too."""
+"""Marks a `dependsOn` entry that nyl added: `{unit: net, inferred: true}`.
+
+Each producer in `RenderedUnit.inferred` gets such an entry, so that the spec in nyl's state shows the dependency too.
+"""
 
 
 def qualified_directory(url: str | None, path: str) -> str:
-    """Name a directory by its path from the repository root, with the repository unless it is the project's."""
+    """Return `URL//path` for a directory in another repository, or only `path` if `url` is None."""
     return path if url is None else f"{comparable_url(url)}//{path}"
 
 
 class UnitAddress(Struct, frozen=True):
-    """A reference to a unit. `environment` is None for the current environment."""
+    """Identifies a unit. `environment` is None for the current environment."""
 
     unit: str
     environment: str | None = None
@@ -130,12 +153,12 @@ class UnitAddress(Struct, frozen=True):
         return f"{self.environment}/{self.unit}" if self.environment else self.unit
 
     def seen_from(self, environment: str) -> "UnitAddress":
-        """Return the address relative to `environment`."""
+        """Return the address relative to `environment`: seen from `dev`, `dev/web` is `web`."""
         return UnitAddress(self.unit) if self.environment == environment else self
 
 
 class UnitKind(Struct, frozen=True):
-    """The driver metadata that discovery and rendering need."""
+    """The properties of a kind that nyl needs to load and render its units. The kind's driver provides them."""
 
     api_version: str
     kind: str
@@ -144,6 +167,7 @@ class UnitKind(Struct, frozen=True):
     schema: Mapping[str, Any]
     """JSON Schema of the kind's own spec fields: an object's `properties` and `required`."""
     reference_fields: tuple[str, ...]
+    """The JSON pointers of the kind's own spec fields that accept references, such as `/variables`."""
     default_timeout: timedelta
 
 
@@ -161,7 +185,7 @@ class UnitKinds(Protocol):
 
 
 class UnitDocument(Struct, frozen=True):
-    """An unrendered unit: its literal envelope and the position of its spec template."""
+    """A unit before rendering: its kind, its metadata and the position of its spec template."""
 
     api_version: str
     kind: str
@@ -188,7 +212,7 @@ class RenderedUnit(Struct, frozen=True):
     labels: Mapping[str, str]
     location: Location
     spec: Mapping[str, Any]
-    """The whole rendered spec as data, common fields included."""
+    """The whole rendered spec, including the fields that are also available as attributes, such as `enabled`."""
     enabled: bool
     outputs: Mapping[str, OutputDeclaration]
     depends_on: tuple[UnitAddress, ...]
@@ -200,16 +224,26 @@ class RenderedUnit(Struct, frozen=True):
     secrets: Mapping[str, str]
     """Maps environment variable names to secret keys."""
     moved_from: str | None = None
-    """The last name in `spec.movedFrom`."""
+    """The last name in `spec.movedFrom`, which lists the unit's former names."""
 
+    # The remaining fields are empty after rendering. The engine sets them when it analyzes the unit's files.
     derived: tuple[UnitAddress, ...] = ()
-    """The units of the directories that the unit's files require, as seen from its environment."""
+    """The producers that the unit's files require by directory, as Terragrunt's `dependency` blocks do.
+
+    The addresses are relative to the unit's environment.
+    """
     followed: tuple[UnitAddress, ...] = ()
-    """The units whose resources it reads. It runs again after them, but they do not enter its execution key."""
+    """The producers whose resources the unit reads, as through `terraform_remote_state`.
+
+    The unit runs again after one of them has run, although they are not part of its execution key.
+    """
     inferred: tuple[UnitAddress, ...] = ()
-    """The `followed` units that nothing else makes it depend on. It waits only if the same command deploys them."""
+    """The `followed` producers that are not already dependencies, as through `dependsOn` or a reference.
+
+    nyl adds them to `depends_on`, but the unit waits for such a producer only if the same command deploys both.
+    """
     sensitive_reads: tuple[str, ...] = ()
-    """The names of the sensitive outputs in the Terraform states that it reads."""
+    """The names of the sensitive outputs in the Terraform states that the unit reads."""
 
     @property
     def former_names(self) -> tuple[str, ...]:
@@ -229,12 +263,12 @@ def moved_from(spec: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def is_forward_only(spec: Mapping[str, Any]) -> bool:
-    """Return whether a rendered or stored spec sets `forwardOnly`."""
+    """Return whether a spec sets `forwardOnly`, which makes rollbacks skip the unit."""
     return spec.get("forwardOnly") is True
 
 
 class RenderedKind(Struct, frozen=True):
-    """A kind, its defaults from nyl.toml, and a digest of both for cache keys."""
+    """The inputs for rendering a kind's units: the kind, its defaults from nyl.toml, and a cache key for both."""
 
     kind: UnitKind
     defaults: Mapping[str, Any]

@@ -1,4 +1,14 @@
-"""Set fields of a YAML document in place, keeping its comments and layout."""
+"""Set fields of a YAML document in place, keeping its comments and layout.
+
+For example, `set_fields(data, location, {("spec", "version"): "1.31"})` replaces only the old version in this text:
+
+    spec:
+      version: "1.30"  # keeps its quotes and this comment
+
+PyYAML reports where each value starts and ends, and `_set` edits the text at those positions. It keeps the style of a
+collection: *flow* (`[a, b]` or `{a: b}`) or *block* (one indented entry per line). `_set_checked` then parses the
+result, to verify that only the requested field has changed.
+"""
 
 import re
 from collections import defaultdict
@@ -27,6 +37,7 @@ def set_fields(data: bytes, location: Location, fields: Mapping[tuple[str, ...],
     whole = data.decode()
     lines = whole.split("\n")
     position = sum(len(line) + 1 for line in lines[: location.line - 1])
+    # Parse only this document, because the file's others can be templates, which are not valid YAML.
     markers = [match.start() for match in _DOCUMENT_MARKER.finditer(whole)]
     start = max((marker for marker in markers if marker <= position), default=0)
     end = min((marker for marker in markers if marker > position), default=len(whole))
@@ -63,6 +74,7 @@ def _with_field(document: Mapping[str, Any], path: Sequence[str], value: _Value)
 def _set(text: str, path: Sequence[str], value: _Value) -> str:
     node: Any = yaml.compose(text, Loader=yaml.BaseLoader)
     for depth, name in enumerate(path):
+        # The `value` of a mapping node is a list of (key node, value node) pairs.
         entry = next(((key, child) for key, child in node.value if key.value == name), None)
         if entry is None:
             insert = _insert_in_flow_mapping if node.flow_style else _insert_in_block_mapping
@@ -77,6 +89,7 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
         indent = _indent(text, key.start_mark.index)
         items = "".join(f"{indent}{_INDENT_STEP}{line}\n" for line in _list_lines(text, node, end, value))
         return f"{text[:start]}[\n{items}{indent}]{text[end:]}"
+    # Replace a block list from its first dash to the end of its last line, which may have a comment.
     first_dash = text.rfind("-", 0, node.value[0].start_mark.index)
     line_end = _line_end(text, end)
     line_break = f"\n{_indent(text, first_dash)}"
@@ -114,7 +127,10 @@ def _insert_in_block_mapping(text: str, mapping: Any, path: Sequence[str], value
 
 
 def _list_lines(text: str, sequence: Any, end: int, items: Sequence[str]) -> Iterator[str]:
-    """Yield one line per item, with the comments above and beside it. A removed item loses the comment beside it."""
+    """Yield the unindented lines that replace the list `sequence` with `items`, including the old list's comments.
+
+    A comment on a separate line is always kept. A comment at the end of an item's line is removed with that item.
+    """
     above, inline = _list_comments(text, sequence, end)
     old_items = (node.value for node in sequence.value)
     for item in sorted({*items, *old_items}):
@@ -129,6 +145,7 @@ def _list_comments(text: str, sequence: Any, end: int) -> tuple[dict[str | None,
     """Return the comment lines above each item, and the comment at the end of each item's line."""
     above: dict[str | None, list[str]] = defaultdict(list)
     inline: dict[str, str] = {}
+    # Search the gap before each item, and then the gap between the last item and `end`.
     gap_start = sequence.start_mark.index
     previous_item = None
     for node in (*sequence.value, None):
@@ -147,7 +164,7 @@ def _list_comments(text: str, sequence: Any, end: int) -> tuple[dict[str | None,
 
 
 def _content_end(text: str, node: Any) -> int:
-    """Return the end of a node's last token. A block collection's own end includes the comments after it."""
+    """Return where a node's last token ends. A block collection's `end_mark` would include the comments after it."""
     tokens = (token for token in yaml.scan(text) if token.start_mark.index < token.end_mark.index)
     last = [token for token in tokens if token.end_mark.index <= node.end_mark.index][-1]
     return len(text[: last.end_mark.index].rstrip())

@@ -1,4 +1,14 @@
-"""Find the tool versions that a unit's files allow: `required_version`, or a file such as `.terraform-version`."""
+"""Find the Terraform or OpenTofu versions that a unit can run with.
+
+`required_version` returns the exact version that a unit needs, from the first of these sources that has one:
+
+1. `version: 1.5.7` in the unit's spec.
+2. `required_version = "1.5.7"` in its module (`module_version`).
+3. A `.terraform-version` or `.opentofu-version` file in the module's directory or a parent (`nearest_version_file`).
+
+`accepted_versions` also understands constraints such as `>= 1.5`, and returns a range. In all functions, `kind` is
+`Terraform` or `OpenTofu`, and `folder` is the project directory, relative to the repository root.
+"""
 
 import posixpath
 import re
@@ -25,7 +35,10 @@ _ATTRIBUTES = re.compile(
     """,
     re.VERBOSE | re.DOTALL | re.MULTILINE,
 )
-"""The other alternatives skip strings, comments and heredocs."""
+"""Matches `required_version = "..."`, or a local module call such as `source = "../network"`, in HCL or JSON.
+
+The pattern's last line consumes strings, comments and heredocs, so that text inside them is not read as an attribute.
+"""
 _EXISTING_VERSIONS = {"Terraform": VersionRange(), "OpenTofu": VersionRange.parse(">= 1.6.0")}
 
 
@@ -37,9 +50,10 @@ class VersionFile(Struct, frozen=True):
 
 
 def nearest_version_file(kind: str, directory: str, read: ReadFile) -> VersionFile | None:
-    """Return the nearest version file of a module's directory, unless it has a range or a word such as `latest`.
+    """Return the version file in `directory` or its nearest parent that has one.
 
-    The file in the repository root does not count. It selects the version that comes first on PATH.
+    Return None if there is no such file, or if it contains a range or a word such as `latest`. A file in the repository
+    root is ignored: it is left to the user's version manager, which selects the version that is first on PATH.
     """
     module = PurePosixPath(directory)
     for candidate in (module, *module.parents):
@@ -53,7 +67,7 @@ def nearest_version_file(kind: str, directory: str, read: ReadFile) -> VersionFi
 
 
 def module_version(kind: str, files: Iterable[str], read: ReadFile) -> VersionFile | None:
-    """Return the exact `required_version` of the module in a directory that has these files, unless they disagree."""
+    """Return the exact `required_version` in a module's `files`, or None if they specify none or different ones."""
     paths_by_version = {}
     for path in _loaded_files(kind, files):
         for version in _exact_versions(read(path) or b""):
@@ -65,6 +79,7 @@ def module_version(kind: str, files: Iterable[str], read: ReadFile) -> VersionFi
 
 
 def _loaded_files(kind: str, files: Iterable[str]) -> list[str]:
+    """Return the files that the tool reads as configuration. OpenTofu reads `main.tofu` instead of `main.tf`."""
     paths = {path for path in files if not posixpath.basename(path).startswith(".")}
     tf_files = {path for path in paths if path.endswith((".tf", ".tf.json"))}
     if kind != "OpenTofu":
@@ -82,7 +97,7 @@ def _exact_versions(content: bytes) -> list[str]:
 
 
 def required_version(kind: str, spec: Mapping[str, Any], folder: str, read: ReadFile, files_in: ListFiles) -> str:
-    """Return the version that a unit of the project in `folder` requires, or ''. The spec need not be valid."""
+    """Return the exact version that a unit requires, or '' if it requires none. The spec need not be valid."""
     if "version" in spec:
         return str(spec["version"])
     directory = module_directory(spec, folder)
@@ -95,7 +110,7 @@ def required_version(kind: str, spec: Mapping[str, Any], folder: str, read: Read
 def accepted_versions(
     kind: str, spec: Mapping[str, Any], folder: str, read: ReadFile, files_in: ListFiles
 ) -> VersionRange:
-    """Return the releases that a unit's module and the local modules that it calls accept."""
+    """Return the versions that satisfy every `required_version` in a unit's module and the local modules it calls."""
     accepted = _EXISTING_VERSIONS[kind]
     root = module_directory(spec, folder)
     directories = [] if root is None else [root]
