@@ -44,12 +44,18 @@ from nyl.project.templating.problems import report_problems
 from nyl.project.templating.specs import SpecLines, parse_spec
 from nyl.project.templating.templates import Templates, TemplateText
 
-_KEY = r"""(["']?applicationNameTemplate["']?[ \t]*:[ \t]*(?:[!&]\S+[ \t]+)*)"""
-_QUOTED = re.compile(_KEY + r"""((?:\r?\n[ ]+)?(?:"(?:[^"\\]|\\.)*"|'(?:[^']|'')*'))""", re.DOTALL)
-_BLOCK = re.compile(rf"^( *){_KEY}([|>][-+0-9]*[ \t]*(?:#[^\n]*)?(?:\n(?:\1 +[^\n]*|[ \t]*(?=\n)))+)", re.MULTILINE)
-_PLAIN = re.compile(rf"""^( *){_KEY}([^\s"'#|>&*!](?:(?![ \t]\#(?!\}}))[^\n])*)""", re.MULTILINE)
-_RAW = re.compile(r"\{%[-+]?\s*raw\b")
-_LOCATED_FIELDS = (
+_NAME_KEY = r"""(["']?applicationNameTemplate["']?[ \t]*:[ \t]*(?:[!&]\S+[ \t]+)*)"""
+"""The key and its colon, with any YAML tag or anchor that follows."""
+_QUOTED_NAME = re.compile(_NAME_KEY + r"""((?:\r?\n[ ]+)?(?:"(?:[^"\\]|\\.)*"|'(?:[^']|'')*'))""", re.DOTALL)
+"""Matches `applicationNameTemplate: '{{ release.name }}'`. Captures the key and the value."""
+_BLOCK_NAME = re.compile(
+    rf"^( *){_NAME_KEY}([|>][-+0-9]*[ \t]*(?:#[^\n]*)?(?:\n(?:\1 +[^\n]*|[ \t]*(?=\n)))+)", re.MULTILINE
+)
+"""Matches `applicationNameTemplate: >-` and the lines under it. Captures the indentation, the key and the value."""
+_PLAIN_NAME = re.compile(rf"""^( *){_NAME_KEY}([^\s"'#|>&*!](?:(?![ \t]\#(?!\}}))[^\n])*)""", re.MULTILINE)
+"""Matches `applicationNameTemplate: {{ release.name }}` up to a comment. Captures the same three parts."""
+_RAW_TAG = re.compile(r"\{%[-+]?\s*raw\b")
+_FIELDS_WITH_CACHED_LINES = (
     "/source",
     "/source/path",
     "/source/revision",
@@ -62,13 +68,14 @@ _LOCATED_FIELDS = (
 OWN_FOLDER = "_application-group"
 """A group in a file with this stem uses the file's directory as its default source."""
 DEFAULT_INCLUDE = ("*.yaml", "*.yml", "*.json")
-_LITERAL = (
+_LITERAL_SOURCE_FIELDS = (
     ("repositoryRef", "name"),
     ("repository", "repoURL"),
     ("repository", "publishURL"),
     ("revision",),
     ("commit",),
 )
+"""The fields of a remote `spec.source` that must be written without templates."""
 
 
 class GroupSpec(Struct, frozen=True):
@@ -112,7 +119,10 @@ def render_group(
     spec = specs(document) if specs else _render_spec(document, target.templates)
     if spec is None:
         return None
-    value = {**spec.value, **_preview_fields(spec.value)} if target.target.copy_of else spec.value
+    value = spec.value
+    is_preview = bool(target.target.copy_of)
+    if is_preview:
+        value = {**value, **_preview_fields(value)}
     return ApplicationGroup(
         name=document.name,
         labels=document.labels,
@@ -129,7 +139,9 @@ def render_group(
         sync_policy=value.get("syncPolicy", {}),
         deletion_policy=ApplicationDeletionPolicy(value.get("applicationDeletionPolicy", "Foreground")),
         namespace=_namespace_policy(value.get("namespace", {})),
-        shared_namespaces={name: _owner(entry["owner"]) for name, entry in value.get("sharedNamespaces", {}).items()},
+        shared_namespaces={
+            name: _namespace_owner(entry["owner"]) for name, entry in value.get("sharedNamespaces", {}).items()
+        },
         customization=_customization(spec, value.get("releaseCustomization", {})),
         location=document.location,
         sync_defaults=SyncDefaults(value.get("syncDefaults", SyncDefaults.SERVER_SIDE)),
@@ -162,7 +174,7 @@ def group_source(
         _check_literal(document, spec, source)
         _check_revision(source["revision"], _location(spec, "/source/revision"))
     return GroupSource(
-        path=_path(document, source, "" if is_remote else project_folder, _location(spec, "/source/path")),
+        path=_source_path(document, source, "" if is_remote else project_folder, _location(spec, "/source/path")),
         include=tuple(source.get("include", DEFAULT_INCLUDE)),
         exclude=tuple(source.get("exclude", ())),
         recursive=source.get("recursive", True),
@@ -174,7 +186,7 @@ def group_source(
 
 def spec_line(document: GroupDocument, templates: Templates, pointer: str) -> int:
     """Return the source line of a JSON pointer in the rendered spec."""
-    template = _template(document)
+    template = _spec_template(document)
     return SpecLines(template, templates.render(template), templates).line_of(pointer)
 
 
@@ -201,7 +213,7 @@ class GroupSpecCache:
     @staticmethod
     def _line_offsets(document: GroupDocument, spec: GroupSpec) -> dict[str, int]:
         """Return lines relative to the start of the spec, because identical text may appear elsewhere."""
-        return {pointer: spec.subject.line_of(pointer) - document.spec_line for pointer in _LOCATED_FIELDS}
+        return {pointer: spec.subject.line_of(pointer) - document.spec_line for pointer in _FIELDS_WITH_CACHED_LINES}
 
     def _line(self, document: GroupDocument, lines: Mapping[str, int], pointer: str) -> int:
         if pointer in lines:
@@ -211,7 +223,7 @@ class GroupSpecCache:
 
 def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | None:
     """Render a group's spec, or return None if it is empty. Raises NYL-TEMPLATE-INVALID and NYL-RESOURCE-INVALID."""
-    template = _template(document)
+    template = _spec_template(document)
     rendered = templates.render(template)
     value = parse_spec(template, rendered, templates)
     if value is None:
@@ -229,31 +241,41 @@ def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | N
     return GroupSpec(value, subject)
 
 
-def _template(document: GroupDocument) -> TemplateText:
-    text = _BLOCK.sub(_escape_block, _PLAIN.sub(_escape_plain, _QUOTED.sub(_escape_quoted, document.spec)))
+def _spec_template(document: GroupDocument) -> TemplateText:
+    """Return the spec's text, with `applicationNameTemplate` in a `{% raw %}` block so that Jinja leaves it as is."""
+    text = _QUOTED_NAME.sub(_escape_quoted, document.spec)
+    text = _PLAIN_NAME.sub(_escape_plain, text)
+    text = _BLOCK_NAME.sub(_escape_block, text)
     return TemplateText(text, document.location.file, document.spec_line, f"ApplicationGroup {document.name}")
-
-
-def _escape_block(match: re.Match[str]) -> str:
-    indentation, key, value = match.groups()
-    return indentation + key + _escape(value, value)
-
-
-def _escape(value: str, written: str) -> str:
-    """Wrap `written` in a raw block if `value` is a template that does not already have one."""
-    needs_escape = has_template_tags(value) and not _RAW.search(value)
-    return f"{{% raw %}}{written}{{% endraw %}}" if needs_escape else value
-
-
-def _escape_plain(match: re.Match[str]) -> str:
-    """Also quote the template, which would otherwise be invalid YAML."""
-    indentation, key, value = match.groups()
-    return indentation + key + _escape(value, json.dumps(value.rstrip()))
 
 
 def _escape_quoted(match: re.Match[str]) -> str:
     key, value = match.groups()
-    return key + _escape(value, value)
+    if _needs_raw_block(value):
+        value = _raw_block(value)
+    return key + value
+
+
+def _escape_plain(match: re.Match[str]) -> str:
+    indentation, key, value = match.groups()
+    if _needs_raw_block(value):
+        value = _raw_block(json.dumps(value.rstrip()))
+    return indentation + key + value
+
+
+def _escape_block(match: re.Match[str]) -> str:
+    indentation, key, value = match.groups()
+    if _needs_raw_block(value):
+        value = _raw_block(value)
+    return indentation + key + value
+
+
+def _needs_raw_block(value: str) -> bool:
+    return has_template_tags(value) and not _RAW_TAG.search(value)
+
+
+def _raw_block(text: str) -> str:
+    return f"{{% raw %}}{text}{{% endraw %}}"
 
 
 def _spec_subject(document: GroupDocument, line_of: Callable[[str], int]) -> ValidatedResource:
@@ -312,7 +334,7 @@ def _namespace_policy(value: Mapping[str, Any]) -> NamespacePolicy:
     )
 
 
-def _owner(value: Mapping[str, Any]) -> NamespaceOwner:
+def _namespace_owner(value: Mapping[str, Any]) -> NamespaceOwner:
     return NamespaceOwner(NamespaceOwnerKind(value["kind"]), value.get("applicationGroup"), value.get("release"))
 
 
@@ -338,7 +360,7 @@ def _location(spec: GroupSpec, pointer: str) -> Location:
 
 def _check_literal(document: GroupDocument, spec: GroupSpec, source: Mapping[str, Any]) -> None:
     lines = document.spec.split("\n")
-    for pointer, text in _literals(source):
+    for pointer, text in _literal_fields(source):
         location = _location(spec, pointer)
         number = location.line - document.spec_line
         if not 0 <= number < len(lines) or text not in lines[number]:
@@ -353,8 +375,8 @@ def _check_literal(document: GroupDocument, spec: GroupSpec, source: Mapping[str
             )
 
 
-def _literals(source: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    for keys in _LITERAL:
+def _literal_fields(source: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    for keys in _LITERAL_SOURCE_FIELDS:
         value: Any = source
         for key in keys:
             value = value.get(key) if isinstance(value, Mapping) else None
@@ -371,7 +393,7 @@ def _check_revision(revision: str, location: Location) -> None:
         raise error.at(location, "`spec.source.revision`") from None
 
 
-def _path(document: GroupDocument, source: Mapping[str, Any], folder: str, location: Location) -> str:
+def _source_path(document: GroupDocument, source: Mapping[str, Any], folder: str, location: Location) -> str:
     if "path" in source:
         return local_path(source["path"], folder, location)
     directory, name = posixpath.split(document.location.file)

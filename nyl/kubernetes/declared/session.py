@@ -76,11 +76,13 @@ class RenderSession(Struct, frozen=True, dict=True):
     def vendored(self) -> Artifacts | None:
         """The artifact source of the vendor policy, or None if vendoring is disabled. Raises NYL-VENDOR-CORRUPT."""
         mode = self.project.config.vendor.mode
-        if self.collector is not None or mode is VendorMode.DISABLED:
+        if self.collector is not None:
             return self.collector
-        snapshot = Snapshot.read(self.tree, self.vendor_folder)
-        required = mode is VendorMode.REQUIRED
-        return Vendored(snapshot, None if required else cached_artifacts(self.cache_folder, self.options))
+        if mode is VendorMode.DISABLED:
+            return None
+        copies = Snapshot.read(self.tree, self.vendor_folder)
+        fallback = None if mode is VendorMode.REQUIRED else cached_artifacts(self.cache_folder, self.options)
+        return Vendored(copies, fallback)
 
     @cached_property
     def declarations(self) -> Declarations:

@@ -25,11 +25,11 @@ NAMES = "`values`, `cluster` and `target`"
 
 _IMPLICIT_NAMESPACE = "argocd"
 _IN_CLUSTER = "in-cluster"
-_OWN_HOSTS = frozenset(
+_LOCAL_HOSTS = frozenset(
     {"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}
     | {"localhost", "127.0.0.1", "::1"}
 )
-"""Every Argo CD reaches a different API server under these names."""
+"""Host names that refer to whichever cluster Argo CD runs in, and therefore do not identify a cluster."""
 
 
 class EffectiveTarget(Struct, frozen=True, dict=True):
@@ -101,14 +101,15 @@ class ClusterRoute(Struct, frozen=True):
     def shares_cluster(self, other: "ClusterRoute") -> bool:
         """Check whether both targets' objects are in one cluster."""
         if self.shares_argocd(other):
-            own = _registered_name(self.cluster.destination)
-            others = _registered_name(other.cluster.destination)
-            if own is not None and own == others:
-                return True
-            is_central = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
-            if is_central and own is not None and others is not None:
-                return False
-        return is_same_cluster(self._reached, other._reached)
+            name = _registered_name(self.cluster.destination)
+            other_name = _registered_name(other.cluster.destination)
+            if name is not None and other_name is not None:
+                if name == other_name:
+                    return True
+                manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
+                if manages_other_clusters:
+                    return False
+        return is_same_cluster(self._actual_cluster, other._actual_cluster)
 
     def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
         """Return the context, if `shares_argocd` holds only because of it."""
@@ -118,14 +119,15 @@ class ClusterRoute(Struct, frozen=True):
         """Return the context, if `shares_cluster` holds only because of it."""
         if not self.shares_cluster(other) or self._without_contexts.shares_cluster(other):
             return None
-        return SharedContext.of(self._reached, other._reached) or self.argocd_assumption(other)
+        return SharedContext.of(self._actual_cluster, other._actual_cluster) or self.argocd_assumption(other)
 
     @property
     def _without_contexts(self) -> "ClusterRoute":
         return ClusterRoute(replace(self.cluster, context=None), replace(self.argocd_cluster, context=None))
 
     @property
-    def _reached(self) -> Cluster:
+    def _actual_cluster(self) -> Cluster:
+        """The Cluster that receives the objects. For the destination `in-cluster`, it is the one that runs Argo CD."""
         is_in_cluster = _registered_name(self.cluster.destination) == _IN_CLUSTER
         return self.argocd_cluster if is_in_cluster else self.cluster
 
@@ -134,8 +136,8 @@ def is_same_cluster(one: Cluster, other: Cluster) -> bool:
     """Check whether two Clusters have the same name, API server or, if a server is unknown, kubeconfig context."""
     if one.name == other.name:
         return True
-    first = _server(one.destination)
-    second = _server(other.destination)
+    first = _comparable_server(one.destination)
+    second = _comparable_server(other.destination)
     if first is not None and second is not None:
         return first == second
     return one.context is not None and one.context == other.context
@@ -158,13 +160,13 @@ def routed_targets(declarations: Declarations) -> Iterator[tuple[EffectiveTarget
         yield effective, ClusterRoute.of(declarations, effective)
 
 
-def _server(destination: Destination) -> str | None:
-    """Return the normalized URL of the API server, if it means the same server to every Argo CD."""
+def _comparable_server(destination: Destination) -> str | None:
+    """Return the API server as `host:port/path`, or None if it is not set or is one of `_LOCAL_HOSTS`."""
     if destination.server is None:
         return None
-    with suppress(ValueError):  # Other text is compared as it is.
+    with suppress(ValueError):  # An invalid URL is compared as written.
         url = urlsplit(destination.server)
-        if url.hostname in _OWN_HOSTS:
+        if url.hostname in _LOCAL_HOSTS:
             return None
         if url.hostname:
             return f"{url.hostname}:{url.port or 443}{url.path.rstrip('/')}"
@@ -173,8 +175,8 @@ def _server(destination: Destination) -> str | None:
 
 def _registered_name(destination: Destination) -> str | None:
     """Return the cluster's name in Argo CD, if it is known."""
-    is_own = destination.server is not None and _server(destination) is None
-    return _IN_CLUSTER if is_own else destination.name
+    is_local_host = destination.server is not None and _comparable_server(destination) is None
+    return _IN_CLUSTER if is_local_host else destination.name
 
 
 def select_target(declarations: Declarations, name: str | None) -> EffectiveTarget:
@@ -183,7 +185,8 @@ def select_target(declarations: Declarations, name: str | None) -> EffectiveTarg
     Raises NYL-TARGET-UNKNOWN and the errors of `effective_target`.
     """
     targets = declarations.targets
-    candidates = [each.name for each in targets.values() if not _previews_of(each)] or list(targets)
+    regular = [target.name for target in targets.values() if not _preview_template(target)]
+    candidates = regular or list(targets)
     if name is None and len(candidates) == 1:
         name = candidates[0]
     if name is not None and name in targets:
@@ -278,28 +281,30 @@ def overlaps_of(
 def _overlap(one: DeploymentTarget, other: DeploymentTarget, own_url: str | None) -> bool:
     if one.publication.revision != other.publication.revision:
         return False
-    first, second = (spellings(target.publication.repository, own_url) for target in (one, other))
-    if first.isdisjoint(second):
+    urls = spellings(one.publication.repository, own_url)
+    other_urls = spellings(other.publication.repository, own_url)
+    if urls.isdisjoint(other_urls):
         return False
-    if _previews_of(one) or _previews_of(other):
-        # The previews' ApplicationSet would take over the Applications of every other tree on their branch.
-        return _previews_of(one) != _previews_of(other)
-    inner, outer = (_folder(target) for target in (one, other))
-    return inner.startswith(outer) or outer.startswith(inner)
+    if _preview_template(one) or _preview_template(other):
+        return _preview_template(one) != _preview_template(other)
+    prefix = _comparable_prefix(one)
+    other_prefix = _comparable_prefix(other)
+    return prefix.startswith(other_prefix) or other_prefix.startswith(prefix)
 
 
-def _previews_of(target: DeploymentTarget) -> str | None:
+def _preview_template(target: DeploymentTarget) -> str | None:
+    """For a target that previews copy, and for each of its copies, return that target's name. Otherwise None."""
     return target.name if target.is_template else target.copy_of
 
 
-def _folder(target: DeploymentTarget) -> str:
+def _comparable_prefix(target: DeploymentTarget) -> str:
     prefix = target.publication.prefix
     return fold_path(f"{prefix}/") if prefix else ""
 
 
 def _overlap_error(one: DeploymentTarget, other: DeploymentTarget) -> NylError:
-    if original := _previews_of(one) or _previews_of(other):
-        rival = other if _previews_of(one) else one
+    if original := _preview_template(one) or _preview_template(other):
+        rival = other if _preview_template(one) else one
         return NylError(
             Code.TARGET_OVERLAP,
             f"{rival.location}: DeploymentTarget {rival.name} publishes to {rival.publication.revision}, so the "

@@ -60,16 +60,17 @@ def kubernetes_problems(project: Project, own_url: str | None, tree: WholeTree |
     """
     problems = Problems()
     declarations = collect_declarations(project, problems)
-    check = _Validation(project, declarations, own_url, problems, tree)
+    validator = _TargetValidator(project, declarations, own_url, problems, tree)
     for error in overlapping_targets(declarations.targets.values(), own_url):
         problems.add(error)
-    applications = [app for target in declarations.targets.values() for app in check.target(target)]
-    catalogs = _Catalogs(applications, check.projects, list(declarations.clusters.values()))
+    for target in declarations.targets.values():
+        validator.check(target)
+    catalogs = _Catalogs(validator.applications, validator.projects, list(declarations.clusters.values()))
     conflicts = catalogs.errors()
     for error in conflicts:
         problems.add(error)
-    warnings = () if conflicts else catalogs.warnings()
-    return (*problems.diagnostics, *dict.fromkeys(check.warnings), *warnings)
+    possible_conflicts = () if conflicts else catalogs.warnings()
+    return (*problems.diagnostics, *dict.fromkeys(validator.warnings), *possible_conflicts)
 
 
 class _Catalogs(Struct, frozen=True):
@@ -81,16 +82,20 @@ class _Catalogs(Struct, frozen=True):
 
     def errors(self) -> list[NylError]:
         """Return the conflicts among Clusters with the same name or server."""
-        return self._conflicts({cluster.name: self._first_name(cluster) for cluster in self.clusters})
+        return self._conflicts({cluster.name: self._canonical_name(cluster) for cluster in self.clusters})
 
     def warnings(self) -> Iterator[Diagnostic]:
         """Yield the first conflict of each two Clusters that only have the same context."""
         for one, other in combinations(self.clusters, 2):
-            context = SharedContext.of(other, one)
-            if context and (conflicts := self._conflicts({one.name: one.name, other.name: one.name})):
-                yield context.explain(replace(conflicts[0].diagnostic, severity=Severity.WARNING))
+            shared_context = SharedContext.of(other, one)
+            if not shared_context:
+                continue
+            as_one_cluster = {one.name: one.name, other.name: one.name}
+            if conflicts := self._conflicts(as_one_cluster):
+                yield shared_context.explain(replace(conflicts[0].diagnostic, severity=Severity.WARNING))
 
-    def _first_name(self, cluster: Cluster) -> str:
+    def _canonical_name(self, cluster: Cluster) -> str:
+        """Return the name of the first declared Cluster with the same API server, which may be `cluster` itself."""
         return next(other.name for other in self.clusters if is_same_server(other, cluster))
 
     def _conflicts(self, names: Mapping[str, str]) -> list[NylError]:
@@ -101,7 +106,9 @@ class _Catalogs(Struct, frozen=True):
         return [*application_name_conflicts(applications), *conflicting_projects(projects)]
 
 
-class _Validation:
+class _TargetValidator:
+    """Adds errors to `problems`, and collects `warnings`, `applications` and `projects`."""
+
     def __init__(
         self,
         project: Project,
@@ -111,45 +118,46 @@ class _Validation:
         tree: WholeTree | None,
     ) -> None:
         self._tree = tree
-        self.warnings: list[Diagnostic] = []
         self._project = project
         self._declarations = declarations
         self._own_url = own_url
         self._problems = problems
         self._declarations_valid = not len(problems)
+        self.warnings: list[Diagnostic] = []
+        self.applications: list[NamedApplication] = []
         self.projects: list[TargetProject] = []
 
-    def target(self, target: DeploymentTarget) -> list[NamedApplication]:
-        """Validate a target and return the Applications that can be determined."""
+    def check(self, target: DeploymentTarget) -> None:
         try:
             effective = effective_target(self._declarations, target)
         except NylError as error:
             self._problems.add(error)
-            return []
-        before = len(self._problems)
+            return
+        problems_before = len(self._problems)
         groups = render_groups(self._declarations, effective, self._problems)
         releases = self._releases(target, groups)
-        if self._declarations_valid and len(self._problems) == before:
-            # After an earlier error, valid bindings could be misreported as unknown.
-            self._check_bindings(effective, groups, releases)
-        if target.is_template:  # Its copies have other Applications, and no AppProjects.
-            return []
+        if self._declarations_valid and len(self._problems) == problems_before:
+            self._check_release_inputs(effective, groups, releases)
+        if target.is_template:
+            return
         enabled = (group for group in groups.values() if group.enabled)
         self.projects += target_projects(self._declarations, effective, enabled, self._own_url, self._problems)
-        named = list(named_applications(effective, releases.values(), self._problems))
-        if len(self._problems) == before:
+        self.applications += named_applications(effective, releases.values(), self._problems)
+        if len(self._problems) == problems_before:
             self._check_permissions(effective, releases.values())
-        return named
 
     def _check_permissions(self, target: EffectiveTarget, releases: Iterable[GroupRelease]) -> None:
-        """Check sources and destinations. Kinds are known only after rendering."""
+        """Warn if an AppProject forbids an Application's source or destination.
+
+        Forbidden object kinds are not checked, because a Release's objects are known only after rendering.
+        """
         context = _catalog_context(self._declarations, target, self._own_url)
         names = ApplicationNames(target.context)
         catalog = [project.manifest for project in self.projects if project.target == target.name]
         for release in releases:
             name = names.of(release.group, release.document)
             catalog.append(application(context, release.group, release.document, name, release.destination or ""))
-        self.warnings += permission_warnings(catalog, target.argocd.namespace, lambda _: ())
+        self.warnings += permission_warnings(catalog, target.argocd.namespace, objects_in=lambda _: ())
 
     def _releases(
         self, target: DeploymentTarget, groups: Mapping[str, ApplicationGroup]
@@ -166,18 +174,19 @@ class _Validation:
             self.warnings += empty_groups(local, releases, lambda _: tree, self._problems.add)
         return releases
 
-    def _check_bindings(
+    def _check_release_inputs(
         self,
         target: EffectiveTarget,
         groups: Mapping[str, ApplicationGroup],
         releases: Mapping[ReleaseAddress, GroupRelease],
     ) -> None:
+        """Check the target's `spec.releaseInputs`, whose entries bind each Release's inputs to their sources."""
         folders = {release_folder(release.group.output_path, release.document.name) for release in releases.values()}
         repositories = self._declarations.repositories
         context = BindingContext.within(self._project, target.target, repositories, folders, self._own_url)
-        unknown = {name for name, group in groups.items() if group.source.is_remote or not group.enabled}
+        skipped_groups = {name for name, group in groups.items() if group.source.is_remote or not group.enabled}
         documents = {address: release.document for address, release in releases.items()}
-        check_statically(context, documents, unknown, self._problems)
+        check_statically(context, documents, skipped_groups, self._problems)
 
 
 def named_applications(

@@ -41,9 +41,9 @@ from nyl.kubernetes.model.yaml_reading import read_manifests
 
 _FIELD_MANAGER = "nyl"
 _RENDERED = Location("the rendered Release")
-_DEFINITION_SECONDS = 60
-_IMMUTABLE = ("field is immutable", "pod updates may not change")
-_OUTDATED_DEFINITION = ("no matches for kind", "failed to create typed patch object", "is invalid")
+_CRD_TIMEOUT_SECONDS = 60
+_IMMUTABLE_ERRORS = ("field is immutable", "pod updates may not change")
+_OUTDATED_CRD_ERRORS = ("no matches for kind", "failed to create typed patch object", "is invalid")
 
 
 class ClusterError(TracedError):
@@ -79,8 +79,9 @@ class ClusterObject(Struct, frozen=True):
         """Objects from `kubectl apply` keep its manager. Otherwise changes would conflict and removed fields stay."""
         entries = self.live["metadata"].get("managedFields", ()) if self.live else ()
         managers = {entry.get("manager") for entry in entries}
-        adopted = _FIELD_MANAGER not in managers and managers & {"kubectl", "kubectl-client-side-apply"}
-        return "kubectl" if adopted else _FIELD_MANAGER
+        if _FIELD_MANAGER not in managers and managers & {"kubectl", "kubectl-client-side-apply"}:
+            return "kubectl"
+        return _FIELD_MANAGER
 
 
 class LiveCluster:
@@ -99,7 +100,7 @@ class LiveCluster:
         if not result.stdout:  # One unavailable API group fails the command, but the others are listed.
             self.check(result)
         for line in result.stdout.splitlines():
-            match line.split():
+            match line.split():  # For example, "deployments deploy apps/v1 true Deployment".
                 case [*_, version, "true" | "false" as namespaced, name]:
                     kind = (version.rpartition("/")[0], name)
                     self._versions[kind] = version
@@ -121,10 +122,10 @@ class LiveCluster:
         self.discover()
         manifests = [_parse(obj.content) for obj in objects]
         scopes = self._scopes | _declared_scopes(manifests)
-        placed = [
-            _place(obj, manifest, "" if scopes.get(kind_of(manifest.value)) is KindScope.CLUSTER else namespace)
-            for obj, manifest in zip(objects, manifests, strict=True)
-        ]
+        placed = []
+        for obj, manifest in zip(objects, manifests, strict=True):
+            is_cluster_scoped = scopes.get(kind_of(manifest.value)) is KindScope.CLUSTER
+            placed.append(_with_namespace(obj, manifest, "" if is_cluster_scoped else namespace))
         live = self.get(obj.identity for obj in placed if not obj.is_generated)
         return [replace(obj, live=live.get(obj.identity)) for obj in placed]
 
@@ -182,19 +183,20 @@ class Applier(Struct, frozen=True):
         """Apply each stage. Raises ClusterError at the first one that fails."""
         ordered = sorted(objects, key=lambda obj: obj.schedule)
         for (phase, _), members in groupby(ordered, key=lambda obj: (obj.schedule.phase, obj.schedule.wave)):
-            self._apply_stage(list(members))
+            self._apply_wave(list(members))
             if phase is Phase.DEFINITIONS:
                 self._wait_for_definitions(objects)
 
-    def _apply_stage(self, objects: Sequence[ClusterObject]) -> None:
+    def _apply_wave(self, objects: Sequence[ClusterObject]) -> None:
         plain = [obj for obj in objects if not (obj.is_generated or obj.schedule.is_task)]
         self.cluster.submit(KubectlVerb.APPLY, plain, *(["--force-conflicts"] if self.force_conflicts else []))
-        started = [(obj, self._start(obj)) for obj in objects if obj.is_generated or obj.schedule.is_task]
+        started = [(obj, self._create(obj)) for obj in objects if obj.is_generated or obj.schedule.is_task]
         tasks = {identity for obj, identity in started if obj.schedule.is_task}
         if self.hook_timeout is not None:
             self._wait(lambda: self._drop_finished(tasks), self.hook_timeout)
 
-    def _start(self, hook: ClusterObject) -> ObjectIdentity:
+    def _create(self, hook: ClusterObject) -> ObjectIdentity:
+        """Create a task or an object with `generateName`, and return its identity in the cluster."""
         cluster = self.cluster
         if hook.is_generated:
             (identity,) = cluster.query(KubectlVerb.CREATE, hook.content, f"--field-manager={_FIELD_MANAGER}")
@@ -229,7 +231,7 @@ class Applier(Struct, frozen=True):
         if needed:
             self._wait(
                 lambda: [f"the CRD of {kind}.{group}" for group, kind in needed - self.cluster.discover()],
-                _DEFINITION_SECONDS,
+                _CRD_TIMEOUT_SECONDS,
             )
 
     def _wait(self, pending: Callable[[], Collection[str]], seconds: float) -> None:
@@ -246,27 +248,30 @@ class Applier(Struct, frozen=True):
 
 def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool:
     """Add the differences to the cluster's output, and return whether there are any. Raises ClusterError."""
-    missing = _missing_namespaces(cluster, objects)
-    defined = _declared_scopes(obj.manifest for obj in objects)
-    differs = definitions_differ = _diff(cluster, [obj for obj in objects if obj.schedule.phase is Phase.DEFINITIONS])
+    missing_namespaces = _missing_namespaces(cluster, objects)
+    crd_kinds = _declared_scopes(obj.manifest for obj in objects)
+    definitions_differ = _diff(cluster, [obj for obj in objects if obj.schedule.phase is Phase.DEFINITIONS])
+    differs = definitions_differ
     ordinary = []
-    custom = []
+    may_need_new_crd = []
     for obj in objects:
         if obj.schedule.phase is Phase.DEFINITIONS or obj.is_kept:
             continue
+        lacks_crd = obj.kind in crd_kinds and not cluster.serves(obj.kind)
         if obj.is_generated:
-            cluster.output.append(_in_full(obj, "created by every apply"))
-        elif obj.identity.namespace in missing or (obj.kind in defined and not cluster.serves(obj.kind)):
-            cluster.output.append(_in_full(obj, "new"))
+            cluster.output.append(_as_added_file(obj, "created by every apply"))
+        elif obj.identity.namespace in missing_namespaces or lacks_crd:
+            cluster.output.append(_as_added_file(obj, "new"))
             differs = True
         elif obj.live and obj.schedule.reruns:
-            differs |= _diff(cluster, [obj], _IMMUTABLE, "replaced")
-        elif obj.kind in defined and definitions_differ:
-            custom.append(obj)
+            differs |= _diff(cluster, [obj], _IMMUTABLE_ERRORS, "replaced")
+        elif obj.kind in crd_kinds and definitions_differ:
+            may_need_new_crd.append(obj)
         else:
             ordinary.append(obj)
     differs |= _diff(cluster, ordinary)
-    return _diff(cluster, custom, _OUTDATED_DEFINITION, "does not match the installed CRD") or differs
+    differs |= _diff(cluster, may_need_new_crd, _OUTDATED_CRD_ERRORS, "does not match the installed CRD")
+    return differs
 
 
 class Inventory:
@@ -320,9 +325,12 @@ def _declared_scopes(manifests: Iterable[Manifest]) -> dict[KindName, KindScope]
     return dict(filter(None, map(declared_scope, manifests)))
 
 
-def _place(obj: DirectObject, manifest: Manifest, default: str) -> ClusterObject:
-    """`default` is the default namespace, or '' for a cluster-scoped kind."""
-    identity = dataclasses.replace(obj.identity, namespace=(obj.identity.namespace or default) if default else "")
+def _with_namespace(obj: DirectObject, manifest: Manifest, default: str) -> ClusterObject:
+    """Put an object without a namespace in `default`. For a cluster-scoped kind, pass '' to clear the namespace."""
+    namespace = default
+    if default and obj.identity.namespace:
+        namespace = obj.identity.namespace
+    identity = dataclasses.replace(obj.identity, namespace=namespace)
     content = obj.content
     if default and not obj.identity.namespace:
         metadata = {**manifest.value["metadata"], "namespace": default}
@@ -332,15 +340,15 @@ def _place(obj: DirectObject, manifest: Manifest, default: str) -> ClusterObject
 
 
 def _missing_namespaces(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> set[str]:
-    rendered = {obj.identity.name: obj.live for obj in objects if obj.kind == ("", "Namespace")}
-    others = {obj.identity.namespace for obj in objects if obj.live is None} - {"", *rendered}
+    in_release = {obj.identity.name: obj.live for obj in objects if obj.kind == ("", "Namespace")}
+    external = {obj.identity.namespace for obj in objects if obj.live is None} - {"", *in_release}
     try:
-        existing = {found.name for found in cluster.get(ObjectIdentity("", "Namespace", "", name) for name in others)}
+        existing = {found.name for found in cluster.get(ObjectIdentity("", "Namespace", "", name) for name in external)}
     except ClusterError:  # Users who are confined to a namespace often cannot read Namespace objects.
-        existing = others
-    for name in sorted(others - existing):
+        existing = external
+    for name in sorted(external - existing):
         cluster.warnings.append(f"namespace {name} does not exist; create it before running `nyl apply`")
-    return (others - existing) | {name for name, live in rendered.items() if live is None}
+    return (external - existing) | {name for name, live in in_release.items() if live is None}
 
 
 def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], expected: Sequence[str] = (), note: str = "") -> bool:
@@ -353,14 +361,14 @@ def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], expected: Sequ
             raise
     del cluster.output[start:]
     if len(objects) == 1:
-        cluster.output.append(_in_full(objects[0], note))
+        cluster.output.append(_as_added_file(objects[0], note))
     else:
         for obj in objects:
             _diff(cluster, [obj], expected, note)
     return True
 
 
-def _in_full(obj: ClusterObject, note: str) -> str:
+def _as_added_file(obj: ClusterObject, note: str) -> str:
     """Format an object as an added file. Like kubectl, mask a Secret's values."""
     value = dict(obj.manifest.value)
     if obj.kind == ("", "Secret"):

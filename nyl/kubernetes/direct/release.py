@@ -105,16 +105,21 @@ def render_release(
     """
     check_overrides(source.document, choice.overrides)
     if target is None:
-        return _Standalone(session, source).rendered(_unbound(source, choice))
+        return _IsolatedRenderer(session, source).render(_inputs_without_bindings(source, choice))
+
     direct = DirectTarget.of(session, target, source)
-    if choice.defaults_only or not source.bundle.has_release:
-        return _Standalone(session, source, direct, direct.only_group()).rendered(_unbound(source, choice))
+    is_plain_manifest = not source.bundle.has_release
+    if choice.defaults_only or is_plain_manifest:
+        renderer = _IsolatedRenderer(session, source, direct, direct.only_group())
+        return renderer.render(_inputs_without_bindings(source, choice))
+
     group = direct.group(choice.group)
     if choice.is_published and direct.publishes(group):
-        return _extract_from_tree(session, source, target, group, open_state)
+        return _extract_from_target(session, source, target, group, open_state)
+
     inputs = direct.inputs(group, choice.overrides, open_state)
     values = inputs.values(ReleaseAddress(group.name, source.document.name)) if source.document.inputs else None
-    return _Standalone(session, source, direct, group).rendered(values, inputs.warnings)
+    return _IsolatedRenderer(session, source, direct, group).render(values, inputs.warnings)
 
 
 def project_source(session: RenderSession, file: str, allow_plain: bool = False) -> DirectSource:
@@ -127,7 +132,7 @@ def project_source(session: RenderSession, file: str, allow_plain: bool = False)
     if document is None:
         if allow_plain and (bundle := _plain_bundle(session.tree, file)):
             return DirectSource(bundle, project, is_own=True)
-        raise _missing(session.tree, file, sorted(session.declarations.releases))
+        raise _missing_release_error(session.tree, file, sorted(session.declarations.releases))
     return DirectSource(
         BundleSource(session.tree, document, excluded_source_directories(session)), project, is_own=True
     )
@@ -140,7 +145,7 @@ def checkout_source(tree: WholeTree, file: str, allow_plain: bool = False) -> Di
     """
     entry = tree.entry(file)
     if entry is None or not entry.is_regular:
-        raise _missing(tree, file)
+        raise _missing_release_error(tree, file)
     parsed = parse_file(tree.read_many([file])[file], file, RELEASES)
     problems = Problems()
     for problem in parsed.problems:
@@ -149,7 +154,7 @@ def checkout_source(tree: WholeTree, file: str, allow_plain: bool = False) -> Di
     if not parsed.record.releases:
         if allow_plain and (bundle := _plain_bundle(tree, file)):
             return DirectSource(bundle, repository_project(tree), is_own=False)
-        raise _missing(tree, file)
+        raise _missing_release_error(tree, file)
     document = remote_release_document(parsed.record.releases[0], file)
     return DirectSource(BundleSource(tree, document), repository_project(tree), is_own=False)
 
@@ -165,7 +170,7 @@ def _plain_bundle(tree: WholeTree, file: str) -> BundleSource | None:
     return BundleSource(tree, ReleaseDocument(file, None, {}, Location(file), 0), has_release=False)
 
 
-def _missing(tree: WholeTree, file: str, known: Sequence[str] = ()) -> NylError:
+def _missing_release_error(tree: WholeTree, file: str, known: Sequence[str] = ()) -> NylError:
     if tree.entry(file) is None:
         reason = "does not exist or is ignored by Git"
     else:
@@ -233,91 +238,101 @@ class DirectTarget(Struct, frozen=True):
         return resolve_release(plan.binding_context, address, document, overrides, sources)
 
 
-def _unbound(source: DirectSource, choice: InputChoice) -> dict[str, Any] | None:
+def _inputs_without_bindings(source: DirectSource, choice: InputChoice) -> dict[str, Any] | None:
+    """Return each input's override or default, or None if the Release declares no inputs."""
     if not source.document.inputs:
         return None
-    return {name: effective.value for name, effective in unbound_inputs(source.document, choice.overrides).items()}
+    return {name: resolved.value for name, resolved in unbound_inputs(source.document, choice.overrides).items()}
 
 
-def _extract_from_tree(
+def _extract_from_target(
     session: RenderSession,
     source: DirectSource,
     target: DeploymentTarget,
     group: ApplicationGroup,
     open_state: Callable[[], PublicationState],
 ) -> DirectRelease:
-    tree = compile_target(session, target, open_state)
-    folder = release_folder(group.output_path, source.document.name) + "/"
-    release_files = {path: facts for path, facts in tree.files.items() if path.startswith(folder)}
-    contents = tree.contents.read_many(list(release_files))
-    objects = [DirectObject(facts.identity, contents[path]) for path, facts in release_files.items() if facts.identity]
-    files = {Location.parse(facts.origin).file for facts in release_files.values()}
-    warnings = tuple(warning for warning in tree.warnings if warning.location is None or warning.location.file in files)
+    """Render the whole target and take the Release's files from it, so that they match the published files."""
+    rendered = compile_target(session, target, open_state)
+    directory = release_folder(group.output_path, source.document.name) + "/"
+    files = {path: file for path, file in rendered.files.items() if path.startswith(directory)}
+    contents = rendered.contents.read_many(list(files))
+    objects = [DirectObject(file.identity, contents[path]) for path, file in files.items() if file.identity]
+    sources = {Location.parse(file.origin).file for file in files.values()}
+    warnings = tuple(
+        warning for warning in rendered.warnings if warning.location is None or warning.location.file in sources
+    )
     namespace = GroupRelease(group, source.document).destination
-    return DirectRelease(source.document.name, group.name, _ordered(objects), warnings, namespace)
+    return DirectRelease(source.document.name, group.name, _in_apply_order(objects), warnings, namespace)
 
 
-class _Standalone(Struct, frozen=True):
-    """Renders a Release without the target's other Releases."""
+class _IsolatedRenderer(Struct, frozen=True):
+    """Renders a Release without the target's other Releases.
+
+    Without `target`, the template variable `values` is empty. `group` determines the Release's namespaces.
+    """
 
     session: RenderSession
     source: DirectSource
     target: DirectTarget | None = None
     group: ApplicationGroup | None = None
 
-    def rendered(self, inputs: Mapping[str, Any] | None, warnings: tuple[Diagnostic, ...] = ()) -> DirectRelease:
+    def render(self, inputs: Mapping[str, Any] | None, warnings: tuple[Diagnostic, ...] = ()) -> DirectRelease:
         job = self._job(inputs)
-        [fresh] = [result for _, result in render_releases(self.session, [job], {})]
-        release = fresh.release
-        objects = [*self._namespaces(job, release), *_objects(release, fresh.bodies)]
+        [(_, result)] = render_releases(self.session, [job], scopes={})
+        release = result.release
+        objects = [*self._namespaces(job, release), *_split_objects(release, result.bodies)]
         all_warnings = (*warnings, *release.warnings, *unknown_kinds([release]))
-        name = self.group.name if self.group else None
-        return DirectRelease(self.source.document.name, name, _ordered(objects), all_warnings, job.destination)
+        group = self.group.name if self.group else None
+        return DirectRelease(self.source.document.name, group, _in_apply_order(objects), all_warnings, job.destination)
 
     def _job(self, inputs: Mapping[str, Any] | None) -> ReleaseJob:
         document = self.source.document
         target = self.target.target if self.target else None
-        in_group = self.group.destination_namespace if self.group else None
+        cluster = target.cluster if target else None
+        variables = target.context if target else {"values": {}}
+        group_name = self.group.name if self.group else ""
+        group_namespace = self.group.destination_namespace if self.group else None
         return ReleaseJob(
-            address=ReleaseAddress(self.group.name if self.group else "", document.name),
+            address=ReleaseAddress(group_name, document.name),
             source=self.source.bundle,
             project=self.source.project,
-            templates=BundleTemplates(target.context if target else {"values": {}}).with_inputs(inputs),
-            destination=in_group or document.namespace,
-            kube_version=target.cluster.kube_version if target else None,
-            api_versions=target.cluster.api_versions if target else (),
+            templates=BundleTemplates(variables).with_inputs(inputs),
+            destination=group_namespace or document.namespace,
+            kube_version=cluster.kube_version if cluster else None,
+            api_versions=cluster.api_versions if cluster else (),
             is_scoped=target is not None,
-            cluster=target.cluster.name if target else None,
+            cluster=cluster.name if cluster else None,
         )
 
     def _namespaces(self, job: ReleaseJob, release: RenderedRelease) -> Iterator[DirectObject]:
-        """Yield the Namespaces generated for the Release."""
+        """Yield a Namespace for each namespace that the Release owns, unless its manifests already define one."""
         if self.group is None or not job.source.has_release:
             return
-        used = (*filter(None, (job.destination,)), *release.spec.additional_namespaces)
+        used = [job.destination] if job.destination else []
+        used += release.spec.additional_namespaces
         owned = tuple(name for name in used if may_own(self.group, name, job.address))
-        authored = dict(authored_namespaces((facts.identity, facts.origin) for facts in release.files.values()))
-        user = NamespaceUser(job.address, self.group, self.source.document.location, owned, authored)
-        for namespace in managed_namespaces([user], {self.group.name: self.group}):
+        defined = dict(authored_namespaces((file.identity, file.origin) for file in release.files.values()))
+        usage = NamespaceUser(job.address, self.group, self.source.document.location, owned, defined)
+        for namespace in managed_namespaces([usage], {self.group.name: self.group}):
             manifest = namespace.manifest()
             yield DirectObject(manifest.identity, manifest_bytes(manifest))
 
 
-def _objects(release: RenderedRelease, bodies: bytes) -> Iterator[DirectObject]:
+def _split_objects(release: RenderedRelease, bodies: bytes) -> Iterator[DirectObject]:
+    """Split `bodies`, the concatenated contents of the Release's rendered files, into objects."""
     offset = 0
-    for facts, size in zip(release.files.values(), release.sizes, strict=True):
-        if facts.identity is not None:
-            yield DirectObject(facts.identity, bodies[offset : offset + size])
+    for file, size in zip(release.files.values(), release.sizes, strict=True):
+        if file.identity is not None:
+            yield DirectObject(file.identity, bodies[offset : offset + size])
         offset += size
 
 
-def _ordered(objects: Iterable[DirectObject]) -> tuple[DirectObject, ...]:
+def _in_apply_order(objects: Iterable[DirectObject]) -> tuple[DirectObject, ...]:
     return tuple(sorted(objects, key=_apply_order))
 
 
 def _apply_order(item: DirectObject) -> tuple[int, str]:
     kind = (item.identity.group, item.identity.kind)
-    return (
-        DEFINITION_KINDS.index(kind) if kind in DEFINITION_KINDS else len(DEFINITION_KINDS),
-        manifest_path(item.identity),
-    )
+    rank = DEFINITION_KINDS.index(kind) if kind in DEFINITION_KINDS else len(DEFINITION_KINDS)
+    return rank, manifest_path(item.identity)

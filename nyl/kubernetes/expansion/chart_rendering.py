@@ -39,44 +39,46 @@ _HIGH_ENTROPY = (
 )
 _LOW_ENTROPY = "keys|values|shuffle|randInt"
 """Functions with few possible results, so that two renders can match by chance."""
-_LITERAL = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
-_ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_LITERAL})*))""", re.DOTALL)
-_ARGUMENTS = rf"""(?>(?:[^|()"`']|{_LITERAL}|\((?:[^()"`']|{_LITERAL})*\))*)"""
-_UNORDERED_PIPE = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
+
+_GO_STRING = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
+_ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_GO_STRING})*))""", re.DOTALL)
+_ARGUMENTS = rf"""(?>(?:[^|()"`']|{_GO_STRING}|\((?:[^()"`']|{_GO_STRING})*\))*)"""
+_PIPE_IGNORING_ORDER = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
 _ORDER_IGNORED = (
-    rf"(?:keys|values)(?={_ARGUMENTS}{_UNORDERED_PIPE})"
+    rf"(?:keys|values)(?={_ARGUMENTS}{_PIPE_IGNORING_ORDER})"
     rf"""|(?:sortAlpha|len|empty|has\s+(?:[\w.$]+|"[\w./-]*"))\s+\(\s*(?:keys|values)(?={_ARGUMENTS}\))"""
 )
 """Calls such as `keys .Values.env | sortAlpha` and `len (keys .Values.env)`."""
-_ONE_MAP = (
+_MAP_LISTING = (
     r"(?P<listing>(?:\{\{-?|[(=]|\b(?:range|if|with)\s)\s*(?:keys|values))\s+(?P<map>[.$][\w.]*)(?=\s*(?:[|)]|-?\Z))"
 )
 """A call such as `range keys .Values.env`, which is deterministic if the map has at most one entry."""
 _TOKEN = re.compile(
-    rf"(?P<literal>{_LITERAL})|{_ONE_MAP}(?!\s*{_UNORDERED_PIPE})"
+    rf"(?P<literal>{_GO_STRING})|{_MAP_LISTING}(?!\s*{_PIPE_IGNORING_ORDER})"
     rf"|(?<![\w.$])(?:{_ORDER_IGNORED}|(?P<call>{_HIGH_ENTROPY}|{_LOW_ENTROPY}))\b",
     re.DOTALL,
 )
-_NAMES = frozenset(f"{_HIGH_ENTROPY}|{_LOW_ENTROPY}".encode().split(b"|"))
+_FUNCTION_NAMES = frozenset(f"{_HIGH_ENTROPY}|{_LOW_ENTROPY}".encode().split(b"|"))
 _WORDS_ONLY = re.sub(rb"\W", b" ", bytes(range(256)))
 """A table for `bytes.translate`, which finds words much faster than a regular expression."""
 _ACTION = re.compile(r"\{\{(?!-?\s*/\*).*?\}\}", re.DOTALL)
-_RENDERINGS = {
+_REPEATS_BY_FUNCTION = {
     re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count
     for functions, count in ((_LOW_ENTROPY, 4), (_HIGH_ENTROPY, 1))
 }
+"""The number of repeat renders for a template that calls one of the functions. The first match applies."""
 _NOW = re.compile(r"\"(?:\\.|[^\"\\])*\"|`[^`]*`|(?<![\w.$])now\b(?!\s*:=)")
 _PAST_DATE = '(toDate "2006-01-02 15:04:05" "2001-02-03 04:05:06")'
-_COMPILED = re.compile(r"(?:charts/[^/]+/)*(?:templates/.*|charts/[^/]+\.tgz)")
-"""Templates and subchart archives. A chart can read all its other files through `.Files`."""
+_TEMPLATE_OR_SUBCHART = re.compile(r"(?:charts/[^/]+/)*(?:templates/.*|charts/[^/]+\.tgz)")
+"""The paths that may be rewritten. A chart can read its other files through `.Files`, so they must stay unchanged."""
 _DOCUMENTATION = (".md", ".md.gotmpl")
-_PARTS = re.compile(r"^---\n(?=# Source: )", re.MULTILINE)
-_SOURCE = re.compile(r"# Source: (.*)")
+_DOCUMENT_START = re.compile(r"^---\n(?=# Source: )", re.MULTILINE)
+_SOURCE_COMMENT = re.compile(r"# Source: (.*)")
 _MAX_PROBES = 10
 """Limits the renders that look for undeclared APIs."""
 _SKIP_SCHEMA = "--skip-schema-validation"
 _SHORT_VERSION = re.compile(r"v?\d+\.\d+")
-_ESCAPED = re.compile("[\\x7f-\\x9f\\u2028\\u2029\\ufeff\\ufffe\\uffff]")
+_MISREAD_BY_HELM = re.compile("[\\x7f-\\x9f\\u2028\\u2029\\ufeff\\ufffe\\uffff]")
 
 
 class ValueFile(Struct, frozen=True):
@@ -132,7 +134,7 @@ class ChartRenderer:
 
         Differing repeat renders are appended to `variants`. Without that list, they raise NYL-CHART-UNSTABLE.
         """
-        key = self._key(call)
+        key = self._cache_key(call)
         output = self._outputs.get(key)
         if output is None:
             try:
@@ -155,48 +157,56 @@ class ChartRenderer:
 
     def _render_guarded(self, call: ChartCall, undeclared: list[str]) -> bytes | None:
         """Return the output if one render shows that it is deterministic."""
-        in_files = any(_data_may_vary("values.yaml", file.data) for file in call.value_files)
-        guarded = None if in_files or any(map(_renderings, strings_in(call.values))) else _guard_chart(call.content)
+        if any(_data_may_vary("values.yaml", file.data) for file in call.value_files):
+            return None
+        if any(map(_may_vary, strings_in(call.values))):
+            return None
+        guarded = _guard_chart(call.content)
         if guarded is None:
             return None
         try:
             return self._render_probing(replace(call, content=guarded), undeclared)
         except NylError as error:
-            if guarded is call.content or error.diagnostic.code is not Code.CHART_FAILED:
-                raise
-            return None
+            has_guards = guarded is not call.content
+            if has_guards and error.diagnostic.code is Code.CHART_FAILED:
+                return None  # If the failure was not a guard's, rendering the original chart reports it.
+            raise
 
     def _render_repeatedly(self, call: ChartCall, variants: list[bytes] | None, undeclared: list[str]) -> bytes:
         output = self._render_probing(call, undeclared)
         files = tuple(map(_backdate_file, call.value_files))
-        past = replace(
+        backdated = replace(
             call, content=backdate_chart(call.content), values=backdate_values(call.values), value_files=files
         )
-        in_files = (_renderings(file.data.decode(errors="replace")) for file in files)
-        for repeat in range(max(renderings_to_compare(call.content, call.values), *in_files, 1)):
-            repeated = self._template(replace(past, content=_reverse_maps(past.content)) if repeat % 2 else past)
+        repeats_for_files = (_repeats_needed(file.data.decode(errors="replace")) for file in files)
+        repeats = max(renderings_to_compare(call.content, call.values), *repeats_for_files, 1)
+        for repeat in range(repeats):
+            repeated_call = backdated
+            if repeat % 2:  # Go usually lists a small map in the same order, so force a different one.
+                repeated_call = replace(backdated, content=_reverse_maps(backdated.content))
+            repeated = self._run_helm(repeated_call)
             if repeated != output and (changed := differing_templates(output, repeated)):
                 if variants is None:
-                    raise _unstable(call, changed)
+                    raise _unstable_error(call, changed)
                 variants.append(repeated)
         return output
 
     def _render_probing(self, call: ChartCall, undeclared: list[str]) -> bytes:
         """Render the chart, and add the APIs that it asks for in vain to `undeclared`."""
         while not is_recorded(call.api_versions) and len(undeclared) < _MAX_PROBES:
-            probed = _probe_chart(call.content, undeclared)
-            if probed is call.content:
+            probed = _probe_chart(call.content, exempt=undeclared)
+            if probed is call.content:  # The chart has no API checks.
                 break
             try:
-                return self._template(replace(call, content=probed))
+                return self._run_helm(replace(call, content=probed))
             except NylError as error:
                 api = reported_api(error.diagnostic.message)
                 if api is None or api in undeclared:
                     break
                 undeclared.append(api)
-        return self._template(call, undeclared)
+        return self._run_helm(call, undeclared)
 
-    def _template(self, call: ChartCall, undeclared: Sequence[str] = ()) -> bytes:
+    def _run_helm(self, call: ChartCall, undeclared: Sequence[str] = ()) -> bytes:
         folder = self._write_chart(call.content, call)
         files = (*call.value_files, ValueFile("spec.values", values_text(call.values).encode()))
         paths = [self._write_values(file.data) for file in files]
@@ -232,7 +242,7 @@ class ChartRenderer:
                 path.write_bytes(data)
         return path
 
-    def _key(self, call: ChartCall) -> str:
+    def _cache_key(self, call: ChartCall) -> str:
         facts = [
             self._helm.identity,
             call.content.digest,
@@ -272,35 +282,41 @@ def stable_objects(
     """Return the objects, without the test hooks if those vary. Raises NYL-CHART-UNSTABLE if other objects do."""
     if len(renders) == 1:
         return renders[0]
-    objects = [{json.dumps(manifest.value): manifest for manifest in render} for render in renders]
-    varying = [
-        manifest
-        for render in objects
-        for text, manifest in render.items()
-        if any(text not in other for other in objects)
-    ]
-    if templates := {manifest.helm_source or manifest.value["kind"] for manifest in varying if not _is_test(manifest)}:
-        raise _unstable(call, sorted(templates))
+    varying = _varying_objects(renders)
+    templates = {manifest.helm_source or manifest.value["kind"] for manifest in varying if not _is_test_hook(manifest)}
+    if templates:
+        raise _unstable_error(call, sorted(templates))
     if not varying:
         return in_stable_order(renders)
     problem = f"{call.title}: the chart's test hooks are omitted, because they render differently each time"
     warnings.append(varying[0].warning(problem, "to silence this warning, delete them with `spec.patches`"))
-    return in_stable_order([[manifest for manifest in render if not _is_test(manifest)] for render in renders])
+    return in_stable_order([[manifest for manifest in render if not _is_test_hook(manifest)] for render in renders])
+
+
+def _varying_objects(renders: Sequence[Sequence[Manifest]]) -> list[Manifest]:
+    """Return the objects that do not appear identically in every render."""
+    renders_by_json = [{json.dumps(manifest.value): manifest for manifest in render} for render in renders]
+    varying = []
+    for render in renders_by_json:
+        for text, manifest in render.items():
+            if any(text not in other for other in renders_by_json):
+                varying.append(manifest)
+    return varying
 
 
 def renderings_to_compare(content: ChartContent, values: Mapping[str, Any]) -> int:
     """Return the number of extra renders needed: 0 unless a template or value uses a nondeterministic function."""
-    return max((_renderings(text) for text in (*_template_texts(content), *strings_in(values))), default=0)
+    return max((_repeats_needed(text) for text in (*_template_texts(content), *strings_in(values))), default=0)
 
 
 def backdate_chart(content: ChartContent) -> ChartContent:
     """Replace `now` with a past date in the templates of a chart and its archived subcharts."""
     files: dict[str, bytes] = {}
     for path, data in content.files.items():
-        part = _subchart(path, data)
-        if part is not None:
+        subchart = _unpack_subchart(path, data)
+        if subchart is not None:
             folder = path.removesuffix(".tgz")
-            files.update({f"{folder}/{name}": body for name, body in backdate_chart(part).files.items()})
+            files.update({f"{folder}/{name}": body for name, body in backdate_chart(subchart).files.items()})
         elif _is_template(path):
             files[path] = _replace_now(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
         else:
@@ -329,31 +345,36 @@ def differing_templates(first: bytes, second: bytes) -> list[str]:
 def values_text(values: Mapping[str, Any]) -> str:
     """Encode values as JSON, escaping characters that Helm's YAML parser would misread, such as line breaks."""
     text = json.dumps(values, ensure_ascii=False, sort_keys=True)
-    return _ESCAPED.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
+    return _MISREAD_BY_HELM.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
-def _renderings(text: str) -> int:
+def _may_vary(text: str) -> bool:
+    """Check whether the text, rendered as a template, contains a call of a nondeterministic function."""
+    return _repeats_needed(text) > 0
+
+
+def _repeats_needed(text: str) -> int:
     if "{{" not in text:
         return 0
     actions = "\n".join(_ACTION.findall(text))
-    return next((count for calls, count in _RENDERINGS.items() if calls.search(actions)), 0)
+    return next((count for calls, count in _REPEATS_BY_FUNCTION.items() if calls.search(actions)), 0)
 
 
 def _guard_chart(content: ChartContent) -> ChartContent | None:
     """Guard a chart's templates. Return None if a nondeterministic call is in data, which must not be changed."""
     files = dict(content.files)
     for path, data in content.files.items():
-        if not _COMPILED.fullmatch(path):
+        if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
             if _data_may_vary(path, data):
                 return None
-        elif (subchart := _subchart(path, data)) is not None:
+        elif (subchart := _unpack_subchart(path, data)) is not None:
             guarded = _guard_chart(subchart)
             if guarded is None:
                 return None
             files[path] = data if guarded is subchart else packed_subchart(guarded)
         elif _is_template(path):
             text, literals = guard_template(data.decode(errors="surrogateescape"))
-            if any(map(_renderings, literals)):
+            if any(map(_may_vary, literals)):
                 return None
             files[path] = text.encode(errors="surrogateescape")
     return content if files == content.files else ChartContent(files)
@@ -363,9 +384,9 @@ def _probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
     """Rewrite the API checks of a chart and its subcharts. Return the same object if there are none."""
     files = dict(content.files)
     for path, data in content.files.items():
-        if not _COMPILED.fullmatch(path):
+        if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
             continue
-        if (subchart := _subchart(path, data)) is not None:
+        if (subchart := _unpack_subchart(path, data)) is not None:
             probed = _probe_chart(subchart, exempt)
             files[path] = data if probed is subchart else packed_subchart(probed)
         elif b"APIVersions" in data and not path.endswith("NOTES.txt"):
@@ -393,15 +414,15 @@ def _warnings(call: ChartCall, output: _Output) -> Iterator[Diagnostic]:
 
 def _data_may_vary(path: str, data: bytes) -> bool:
     """Check whether a file that `tpl` may render has a nondeterministic call, except in documentation."""
-    if path.endswith(_DOCUMENTATION) or b"{{" not in data or not _renderings(data.decode(errors="replace")):
+    if path.endswith(_DOCUMENTATION) or b"{{" not in data or not _may_vary(data.decode(errors="replace")):
         return False
     if path.endswith("values.yaml"):
-        with suppress(NylError):
-            return any(map(_renderings, strings_in(read_values(data, path))))
+        with suppress(NylError):  # Parse the file, so that a call in a YAML comment does not count.
+            return any(map(_may_vary, strings_in(read_values(data, path))))
     return True
 
 
-def _subchart(path: str, data: bytes) -> ChartContent | None:
+def _unpack_subchart(path: str, data: bytes) -> ChartContent | None:
     """Unpack an archived subchart. Return None for other files and invalid archives."""
     if not (path.endswith(".tgz") and (path.startswith("charts/") or "/charts/" in path)):
         return None
@@ -419,12 +440,12 @@ def _reverse_maps(content: ChartContent) -> ChartContent:
     templates = {
         path: reverse_map_order(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
         for path, data in content.files.items()
-        if _is_template(path) and _COMPILED.fullmatch(path)
+        if _is_template(path) and _TEMPLATE_OR_SUBCHART.fullmatch(path)
     }
     return ChartContent({**content.files, **templates})
 
 
-def _unstable(call: ChartCall, templates: Iterable[str]) -> NylError:
+def _unstable_error(call: ChartCall, templates: Iterable[str]) -> NylError:
     return NylError(
         Code.CHART_UNSTABLE,
         f"{call.location}: {call.title}: the chart {call.reference} renders differently each time in "
@@ -458,26 +479,29 @@ def _render_error(call: ChartCall, reason: str, undeclared: Sequence[str]) -> Ny
 
 
 def _replace_tokens(text: str, replacement: Callable[[re.Match[str]], str]) -> str:
+
     def in_action(action: re.Match[str]) -> str:
-        return _TOKEN.sub(replacement, action[0]) if action["code"] and _mentions_function(action[0]) else action[0]
+        if action["code"] and _mentions_function(action[0]):
+            return _TOKEN.sub(replacement, action[0])
+        return action[0]
 
     return _ACTION_CODE.sub(in_action, text) if _mentions_function(text) else text
 
 
 def _mentions_function(text: str) -> bool:
-    return not _NAMES.isdisjoint(text.encode(errors="replace").translate(_WORDS_ONLY).split())
+    return not _FUNCTION_NAMES.isdisjoint(text.encode(errors="replace").translate(_WORDS_ONLY).split())
 
 
-def _is_test(manifest: Manifest) -> bool:
+def _is_test_hook(manifest: Manifest) -> bool:
     events = {event.strip().lower() for event in manifest.annotation("helm.sh/hook").split(",")}
     return events <= {"test", "test-success", "test-failure"} and not manifest.annotation("argocd.argoproj.io/hook")
 
 
 def _template_texts(content: ChartContent) -> Iterator[str]:
     for path, data in content.files.items():
-        part = _subchart(path, data)
-        if part is not None:
-            yield from _template_texts(part)
+        subchart = _unpack_subchart(path, data)
+        if subchart is not None:
+            yield from _template_texts(subchart)
         elif _is_template(path) or path.endswith("values.yaml"):
             yield data.decode(errors="replace")
 
@@ -497,7 +521,7 @@ def _replace_now(text: str, date: str = _PAST_DATE) -> str:
 
 def _by_template(output: bytes) -> dict[str, list[str]]:
     documents: dict[str, list[str]] = {}
-    for part in _PARTS.split(output.decode(errors="replace")):
-        source = _SOURCE.match(part)
+    for part in _DOCUMENT_START.split(output.decode(errors="replace")):
+        source = _SOURCE_COMMENT.match(part)
         documents.setdefault(source.group(1) if source else "?", []).append(part)
     return documents

@@ -269,11 +269,14 @@ def _missing(content: ChartContent) -> Iterator[tuple[_Dependency, _Dependency]]
 
 def _dependencies(content: ChartContent, file: str) -> list[_Dependency]:
     entries = _mapping(content, file).get("dependencies")
-    return [
-        _Dependency(*(str(entry.get(field) or "") for field in ("name", "repository", "version")))
-        for entry in (entries if isinstance(entries, list) else ())
-        if isinstance(entry, dict)
-    ]
+    if not isinstance(entries, list):
+        return []
+    dependencies = []
+    for entry in entries:
+        if isinstance(entry, dict):
+            name, repository, version = (str(entry.get(field) or "") for field in ("name", "repository", "version"))
+            dependencies.append(_Dependency(name, repository, version))
+    return dependencies
 
 
 def _mapping(content: ChartContent, file: str) -> Mapping[str, Any]:

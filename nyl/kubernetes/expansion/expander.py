@@ -46,6 +46,32 @@ _MAX_NESTED = 1_000
 """Limit on the expandable documents generated per level, to stop exponential growth."""
 
 
+class _Item(Struct, frozen=True):
+    """An object, and the documents that it was expanded from, outermost first."""
+
+    manifest: Manifest
+    chain: tuple[str, ...] = ()
+
+
+class _Expansion(Struct, frozen=True):
+    """The result of expanding one document."""
+
+    title: str
+    """The document's name in messages, such as `HelmChart web`."""
+    manifests: Sequence[Manifest]
+    sources: Mapping[str, str] = {}
+    """The SHA-256 of each project file that was read, by path."""
+    folders: frozenset[str] = frozenset()
+    """The directories whose listing affects the result."""
+    artifacts: Mapping[str, str] = {}
+    """The SHA-256 of each download."""
+    warnings: Sequence[Diagnostic] = ()
+    links: Mapping[str, str] = {}
+    """The target of each symlink that was followed, and '' for each path that was looked up but does not exist."""
+    includes_charts: bool = False
+    """Whether a kustomization also needs Helm."""
+
+
 @dataclass
 class _Dependencies:
     sources: dict[str, str] = field(default_factory=dict)
@@ -54,6 +80,15 @@ class _Dependencies:
     warnings: list[Diagnostic] = field(default_factory=list)
     links: dict[str, str] = field(default_factory=dict)
     tools: set[str] = field(default_factory=set)
+
+    def add(self, expansion: _Expansion) -> None:
+        self.sources.update(expansion.sources)
+        self.folders.update(expansion.folders)
+        self.artifacts.update(expansion.artifacts)
+        self.links.update(expansion.links)
+        self.warnings.extend(expansion.warnings)
+        if expansion.includes_charts:
+            self.tools.add(Helm.name)
 
 
 class Expander:
@@ -76,7 +111,7 @@ class Expander:
         downloads = Downloads(helm, git, self._scratch, ChartRepositories(helm, self._scratch, repositories, secrets))
         self._charts = Charts(artifacts, downloads)
         self._kustomize = Kustomize(environ, self._scratch, cancellation, cache, known_versions)
-        self._new_input = partial(KustomizeInput, artifacts, git, downloads)
+        self._new_kustomize_input = partial(KustomizeInput, artifacts, git, downloads)
         self._renderer = ChartRenderer(helm, cache, self._scratch)
         self._pool = ThreadPoolExecutor(concurrency, thread_name_prefix="helm")
 
@@ -95,11 +130,11 @@ class Expander:
         """Replace expandable documents in order, up to ten levels deep. Raises all errors of a level together."""
         dependencies = _Dependencies()
         level = [_Item(manifest) for manifest in manifests]
-        while uses := self._uses(level, context.project.aliases):
+        while uses := self._find_expandable(level, context.project.aliases):
             jobs = {
                 index: self._pool.submit(self._expand_item, level[index], use, context) for index, use in uses.items()
             }
-            dependencies.tools.update(*map(_tools, uses.values()))
+            dependencies.tools.update(*map(_required_tools, uses.values()))
             level = self._next_level(level, jobs, dependencies)
         objects = tuple(item.manifest for item in level)
         sources = dict(sorted(dependencies.sources.items()))
@@ -110,7 +145,8 @@ class Expander:
             objects, sources, frozenset(dependencies.folders), artifacts, warnings, dependencies.links, tools
         )
 
-    def _uses(self, level: Sequence["_Item"], aliases: Mapping[str, str]) -> dict[int, Use]:
+    def _find_expandable(self, level: Sequence[_Item], aliases: Mapping[str, str]) -> dict[int, Use]:
+        """Parse a level's expandable documents, and return them by their index in `level`."""
         problems = Problems()
         uses = {}
         for index, item in enumerate(level):
@@ -122,12 +158,12 @@ class Expander:
             except NylError as error:
                 problems.add(error)
         problems.raise_any()
-        _check_width([level[index] for index in uses])
+        _check_nested_count([level[index] for index in uses])
         return uses
 
     def _next_level(
-        self, level: Sequence["_Item"], jobs: Mapping[int, "Future[_Part]"], dependencies: _Dependencies
-    ) -> list["_Item"]:
+        self, level: Sequence[_Item], jobs: Mapping[int, Future[_Expansion]], dependencies: _Dependencies
+    ) -> list[_Item]:
         problems = Problems()
         result: list[_Item] = []
         for index, item in enumerate(level):
@@ -135,31 +171,25 @@ class Expander:
                 result.append(item)
                 continue
             try:
-                part = jobs[index].result()
+                expansion = jobs[index].result()
             except NylError as error:
                 problems.add(error)
                 continue
-            dependencies.sources.update(part.sources)
-            dependencies.folders.update(part.folders)
-            dependencies.artifacts.update(part.artifacts)
-            dependencies.links.update(part.links)
-            dependencies.warnings.extend(part.warnings)
-            if part.includes_charts:
-                dependencies.tools.add(Helm.name)
-            chain = (*item.chain, part.title)
-            result.extend(_Item(inherit_metadata(manifest, item.manifest), chain) for manifest in part.manifests)
+            dependencies.add(expansion)
+            chain = (*item.chain, expansion.title)
+            result.extend(_Item(inherit_metadata(manifest, item.manifest), chain) for manifest in expansion.manifests)
         problems.raise_any()
         return result
 
-    def _expand_item(self, item: "_Item", use: Use, context: ExpansionContext) -> "_Part":
+    def _expand_item(self, item: _Item, use: Use, context: ExpansionContext) -> _Expansion:
         manifest = item.manifest
         if isinstance(use, ChartUse) and context.only_inputs:
             return self._chart_inputs(manifest, use, context)
         if isinstance(use, ChartUse):
-            return self._chart(manifest, use, context)
+            return self._expand_chart(manifest, use, context)
         if isinstance(use, KustomizeUse):
-            return self._build(manifest, use, context)
-        return self._remote(manifest, use, context)
+            return self._expand_kustomization(manifest, use, context)
+        return self._expand_remote(manifest, use, context)
 
     def _patch(
         self, objects: Sequence[Manifest], parent: Manifest, use: Use, context: ExpansionContext
@@ -167,8 +197,8 @@ class Expander:
         with locate_errors(parent.location):
             return apply_patches(objects, use.patches, parent.namespace or context.namespace, self._kustomize)
 
-    def _build(self, manifest: Manifest, use: KustomizeUse, context: ExpansionContext) -> "_Part":
-        build = self._new_input()
+    def _expand_kustomization(self, manifest: Manifest, use: KustomizeUse, context: ExpansionContext) -> _Expansion:
+        build = self._new_kustomize_input()  # Collects the files that `kustomize build` needs.
         warnings: list[Diagnostic] = []
 
         def pull(reference: ChartReference) -> ChartContent:
@@ -181,29 +211,33 @@ class Expander:
         with locate_errors(manifest.location):
             directory = build.add(use.path, context.project.files, context.project.folder)
             if context.only_inputs:
-                return self._build_inputs(manifest, use, build, context)
+                return self._kustomization_inputs(manifest, use, build, context)
             try:
                 first = self._kustomize.build(build.files, directory, charts)
             except ValueError as error:
                 fix = "run `kustomize build` to reproduce the error, and check that Git does not ignore a needed file"
                 raise NylError(Code.KUSTOMIZE_FAILED, f"{use.title}: cannot build {use.path}: {error}", fix) from None
-        warnings += [
-            manifest.warning(f"{use.title} uses {url} without a digest", "commit the file, or use a RemoteManifest")
-            # A query can contain an access token.
-            for url in sorted(each.partition("?")[0] for each in build.unpinned_urls)
-        ]
-        template = replace(manifest, provenance=(*manifest.provenance, f"{use.title} ({use.path})"))
+        for url in sorted(unpinned.partition("?")[0] for unpinned in build.unpinned_urls):
+            warnings.append(
+                manifest.warning(f"{use.title} uses {url} without a digest", "commit the file, or use a RemoteManifest")
+            )
+        parent = _with_provenance(manifest, f"{use.title} ({use.path})")
         renders = [
-            self._patch(helm_manifests(output, template, use.title), manifest, use, context)
+            self._patch(helm_manifests(output, parent, use.title), manifest, use, context)
             for output in (first, *charts.variants)
         ]
-        varying = next((chart for chart, outputs in charts.renders if len(outputs) > 1), call)
-        objects = stable_objects(varying, renders, warnings)
-        return replace(_part_of(use, build), manifests=objects, warnings=warnings, includes_charts=bool(charts.renders))
+        chart_to_report = next((chart for chart, outputs in charts.renders if len(outputs) > 1), call)
+        objects = stable_objects(chart_to_report, renders, warnings)
+        return replace(
+            _kustomize_dependencies(use, build),
+            manifests=objects,
+            warnings=warnings,
+            includes_charts=bool(charts.renders),
+        )
 
-    def _build_inputs(
+    def _kustomization_inputs(
         self, manifest: Manifest, use: KustomizeUse, build: KustomizeInput, context: ExpansionContext
-    ) -> "_Part":
+    ) -> _Expansion:
         for declared in build.charts:
             if not declared.is_pulled:
                 continue
@@ -211,18 +245,18 @@ class Expander:
             with suppress(NylError):
                 reference = chart_reference(declared.repository, declared.name, declared.version)
                 build.artifacts.update(self._charts.inputs(reference, context.project, manifest.location).artifacts)
-        return replace(_part_of(use, build), includes_charts=bool(build.charts))
+        return replace(_kustomize_dependencies(use, build), includes_charts=bool(build.charts))
 
-    def _chart_inputs(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> "_Part":
+    def _chart_inputs(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> _Expansion:
         chart = self._charts.inputs(use.reference, context.project, manifest.location)
         reader = TreeReader(context.project.files, dict(chart.sources), links=dict(chart.links))
         # Files inside a packaged chart appear to be missing. A deleted file changes the inputs, so a render reports it.
         lenient = replace(use, ignores_missing_value_files=True)
         with locate_errors(manifest.location):
             list(read_value_files(lenient, chart, reader, context.project.folder, manifest.location))
-        return _Part(use.title, (), reader.sources, chart.folders, chart.artifacts, (), reader.links)
+        return _Expansion(use.title, (), reader.sources, chart.folders, chart.artifacts, links=reader.links)
 
-    def _chart(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> "_Part":
+    def _expand_chart(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> _Expansion:
         chart = self._charts.chart(use.reference, context.project, manifest.location)
         reader = TreeReader(context.project.files, dict(chart.sources), links=dict(chart.links))
         with locate_errors(manifest.location):
@@ -238,15 +272,14 @@ class Expander:
             value_files=value_files,
             options=() if use.skips_crds else ("--include-crds",),
         )
-        line = f"{use.title} (chart {use.reference})"
-        template = replace(manifest, provenance=(*manifest.provenance, line), namespace=namespace)
+        parent = replace(_with_provenance(manifest, f"{use.title} (chart {use.reference})"), namespace=namespace)
         warnings: list[Diagnostic] = []
         renders = [
-            self._patch(helm_manifests(output, template, use.title, warnings), template, use, context)
+            self._patch(helm_manifests(output, parent, use.title, warnings), parent, use, context)
             for output in self._render(call, warnings)
         ]
         objects = without_repeated_crds(stable_objects(call, renders, warnings))
-        return _Part(use.title, objects, reader.sources, chart.folders, chart.artifacts, warnings, reader.links)
+        return _Expansion(use.title, objects, reader.sources, chart.folders, chart.artifacts, warnings, reader.links)
 
     def _render(self, call: ChartCall, warnings: list[Diagnostic]) -> list[bytes]:
         """Return a chart's output, followed by the repeat renders that differ from it."""
@@ -254,43 +287,27 @@ class Expander:
         first = self._renderer.rendered(call, variants, warnings)
         return [first, *variants]
 
-    def _remote(self, manifest: Manifest, use: RemoteUse, context: ExpansionContext) -> "_Part":
+    def _expand_remote(self, manifest: Manifest, use: RemoteUse, context: ExpansionContext) -> _Expansion:
         data = self._charts.remote_file(use.url, use.sha256, manifest.location)
         artifacts = {manifest_key(use.url, use.sha256): use.sha256}
         if context.only_inputs:
-            return _Part(use.title, (), artifacts=artifacts)
-        template = replace(manifest, provenance=(*manifest.provenance, f"{use.title} ({use.url})"))
+            return _Expansion(use.title, (), artifacts=artifacts)
+        parent = _with_provenance(manifest, f"{use.title} ({use.url})")
         warnings: list[Diagnostic] = []
-        objects = self._patch(remote_manifests(data, template, use.title, warnings), manifest, use, context)
-        return _Part(use.title, objects, artifacts=artifacts, warnings=warnings)
+        objects = self._patch(remote_manifests(data, parent, use.title, warnings), manifest, use, context)
+        return _Expansion(use.title, objects, artifacts=artifacts, warnings=warnings)
 
 
-class _Item(Struct, frozen=True):
-    """An object, and the documents that it was expanded from, outermost first."""
-
-    manifest: Manifest
-    chain: tuple[str, ...] = ()
+def _with_provenance(manifest: Manifest, step: str) -> Manifest:
+    """Add a step to the record of where a document came from. The objects expanded from it inherit the record."""
+    return replace(manifest, provenance=(*manifest.provenance, step))
 
 
-class _Part(Struct, frozen=True):
-    """The result of expanding one document."""
-
-    title: str
-    manifests: Sequence[Manifest]
-    sources: Mapping[str, str] = {}
-    folders: frozenset[str] = frozenset()
-    artifacts: Mapping[str, str] = {}
-    warnings: Sequence[Diagnostic] = ()
-    links: Mapping[str, str] = {}
-    includes_charts: bool = False
-    """Whether a kustomization also needs Helm."""
+def _kustomize_dependencies(use: KustomizeUse, build: KustomizeInput) -> _Expansion:
+    return _Expansion(use.title, (), build.sources, frozenset(build.folders), build.artifacts, links=build.links)
 
 
-def _part_of(use: KustomizeUse, build: KustomizeInput) -> _Part:
-    return _Part(use.title, (), build.sources, frozenset(build.folders), build.artifacts, (), build.links)
-
-
-def _tools(use: Use) -> set[str]:
+def _required_tools(use: Use) -> set[str]:
     """Return the programs that a document always runs."""
     tools = {Helm.name} if isinstance(use, ChartUse) else set()
     if isinstance(use, KustomizeUse) or use.patches:
@@ -323,7 +340,7 @@ def _create_scratch() -> Path:
         raise NylError(Code.FILE_INACCESSIBLE, message, fix) from None
 
 
-def _check_width(items: Sequence[_Item]) -> None:
+def _check_nested_count(items: Sequence[_Item]) -> None:
     nested = [item for item in items if item.chain]
     if len(nested) <= _MAX_NESTED:
         return
