@@ -1,6 +1,16 @@
-"""Render and validate ApplicationGroups for a target, and resolve their sources.
+"""Render and validate the ApplicationGroups that a DeploymentTarget selects.
 
+An ApplicationGroup sets the Argo CD options for the Releases in its source directory. Its spec is a Jinja template:
+
+    spec:
+      destinationNamespace: 'shop-{{ target.metadata.name }}'
+      applicationNameTemplate: '{{ target.metadata.name }}-{{ release.name }}'
+      source: {repositoryRef: {name: shop}, revision: main, commit: 4f2a...}
+
+`render_groups` renders each spec for one target, checks it against the schema and converts it to an `ApplicationGroup`.
 `applicationNameTemplate` is kept verbatim, because it is rendered later for each Release.
+
+A source with a `commit`, as above, is in a remote repository. `nyl update source-locks` edits that commit in the file.
 """
 
 import json
@@ -44,6 +54,7 @@ from nyl.project.templating.problems import report_problems
 from nyl.project.templating.specs import SpecLines, parse_spec
 from nyl.project.templating.templates import Templates, TemplateText
 
+# These expressions find `applicationNameTemplate` in a spec's text, in each style of YAML string.
 _NAME_KEY = r"""(["']?applicationNameTemplate["']?[ \t]*:[ \t]*(?:[!&]\S+[ \t]+)*)"""
 """The key and its colon, with any YAML tag or anchor that follows."""
 _QUOTED_NAME = re.compile(_NAME_KEY + r"""((?:\r?\n[ ]+)?(?:"(?:[^"\\]|\\.)*"|'(?:[^']|'')*'))""", re.DOTALL)
@@ -66,7 +77,7 @@ _FIELDS_WITH_CACHED_LINES = (
 )
 """Fields whose line numbers are needed even when there is no error."""
 OWN_FOLDER = "_application-group"
-"""A group in a file with this stem uses the file's directory as its default source."""
+"""A group declared in `shop/_application-group.yaml` has the default source directory `shop`."""
 DEFAULT_INCLUDE = ("*.yaml", "*.yml", "*.json")
 _LITERAL_SOURCE_FIELDS = (
     ("repositoryRef", "name"),
@@ -91,6 +102,7 @@ class _CachedSpec(Struct, frozen=True):
 
 
 SpecOf = Callable[[GroupDocument], GroupSpec | None]
+"""A function that returns a group's rendered spec, or None if it is empty. See `GroupSpecCache.spec`."""
 
 
 def render_groups(
@@ -149,7 +161,10 @@ def render_group(
 
 
 def _preview_fields(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings that match the previews' ApplicationSet, and let a removal finish unattended."""
+    """Return the fields that nyl overrides in a preview.
+
+    They match the ApplicationSet that deploys previews, and allow Argo CD to delete a preview without confirmation.
+    """
     return {
         "applicationNameTemplate": "{{ target.metadata.name }}-{{ group.name }}-{{ release.name }}",
         "applicationNamespace": None,
@@ -164,8 +179,8 @@ def group_source(
 ) -> GroupSource:
     """Resolve `spec.source`.
 
-    Raises NYL-PATH-REFUSED, NYL-REPOSITORY-UNKNOWN, NYL-URL-REFUSED, and NYL-SOURCE-INPUT for a templated lock, which
-    `nyl update source-locks` could not edit.
+    Raises NYL-PATH-REFUSED, NYL-REPOSITORY-UNKNOWN and NYL-URL-REFUSED. Raises NYL-SOURCE-INPUT if a remote source's
+    repository, revision or commit comes from a template, which `nyl update source-locks` could not edit.
     """
     source: Mapping[str, Any] = spec.value.get("source", {})
     location = _location(spec, "/source")
@@ -212,7 +227,7 @@ class GroupSpecCache:
 
     @staticmethod
     def _line_offsets(document: GroupDocument, spec: GroupSpec) -> dict[str, int]:
-        """Return lines relative to the start of the spec, because identical text may appear elsewhere."""
+        """Return line numbers relative to the spec's start, because specs with the same text share a cache entry."""
         return {pointer: spec.subject.line_of(pointer) - document.spec_line for pointer in _FIELDS_WITH_CACHED_LINES}
 
     def _line(self, document: GroupDocument, lines: Mapping[str, int], pointer: str) -> int:
@@ -259,6 +274,7 @@ def _escape_quoted(match: re.Match[str]) -> str:
 def _escape_plain(match: re.Match[str]) -> str:
     indentation, key, value = match.groups()
     if _needs_raw_block(value):
+        # Without quotes, `{{ release.name }}` would be invalid YAML.
         value = _raw_block(json.dumps(value.rstrip()))
     return indentation + key + value
 
@@ -279,7 +295,7 @@ def _raw_block(text: str) -> str:
 
 
 def _spec_subject(document: GroupDocument, line_of: Callable[[str], int]) -> ValidatedResource:
-    """Return the error subject for a group. `line_of` maps JSON pointers in the rendered spec to lines."""
+    """Describe the group for error messages. `line_of` maps JSON pointers in the rendered spec to lines."""
     return ValidatedResource(f"ApplicationGroup {document.name}", document.location.file, line_of, root="/spec")
 
 
@@ -359,6 +375,7 @@ def _location(spec: GroupSpec, pointer: str) -> Location:
 
 
 def _check_literal(document: GroupDocument, spec: GroupSpec, source: Mapping[str, Any]) -> None:
+    """Check that the rendered repository, revision and commit each appear on their line of the unrendered spec."""
     lines = document.spec.split("\n")
     for pointer, text in _literal_fields(source):
         location = _location(spec, pointer)

@@ -1,4 +1,11 @@
-"""The source tree, caches and remote access used for rendering."""
+"""Provide the files, caches and downloads that a command needs to render Kubernetes manifests.
+
+A command such as `nyl render-tree` creates a `RenderSession`, passes it to the rendering functions, and closes it.
+
+In this module, an *artifact* is a remote input: a chart, a remote manifest, or a file at a pinned commit of another
+repository. A project can *vendor* its artifacts, which means committing copies of them. `vendor.mode` in nyl.toml
+determines whether rendering ignores those copies, prefers them or requires them.
+"""
 
 import posixpath
 from collections.abc import Callable, Iterable, Mapping
@@ -44,12 +51,16 @@ class RenderSession(Struct, frozen=True, dict=True):
 
     project: Project
     tree: WholeTree
+    """The repository's files, from a commit or the working tree."""
     commit: str | None
     """None for a dirty working tree."""
     repository: Repository
     """The project's repository. Its Git configuration also applies when fetching other repositories."""
     carry_files: CarryFiles
-    """Always read from the working tree, so that every render in a run sees the same bytes."""
+    """The untracked files that a target publishes with `carryFileFromWorktree`.
+
+    Each is read once from the working tree, even when a commit is rendered, so every render sees the same bytes.
+    """
     cache: Cache
     cache_folder: Path
     environ: Mapping[str, str]
@@ -58,23 +69,25 @@ class RenderSession(Struct, frozen=True, dict=True):
     """Receives progress messages."""
     options: RenderOptions = RenderOptions()
     collector: Artifacts | None = None
-    """Replaces the vendor policy to record every remote artifact."""
+    """Set by `nyl vendor` to record the artifacts in use. Every artifact is then read through it, in any mode."""
     identity: ProjectIdentity | None = None
-    """The project, as recorded in the index of its trees."""
+    """The project's repository and directory, which nyl records with the rendered manifests."""
     secrets: SecretsProvider | None = None
     """Provides the credentials of chart repositories. Never visible to templates."""
     unfiltered: list[Unreadable] = field(default_factory=list)
-    """The files that were read so far without their Git filter."""
+    """Collects, for a warning, the files that were read as stored because their Git filter is not set up."""
     known_versions: dict[str, str] = field(default_factory=dict)
     """The versions of the tools that were queried so far."""
 
     def __post_init__(self) -> None:
+        # Rendered manifests are committed unencrypted, so reading a file that needs a Git filter, such as git-crypt,
+        # must fail. `before_read` is the tree's hook for that check.
         if isinstance(self.tree, CommitTree | WorktreeTree) and self.tree.before_read is None:
             force_setattr(self, "tree", rejecting_filtered(self.tree, self.repository, self.unfiltered))
 
     @cached_property
     def vendored(self) -> Artifacts | None:
-        """The artifact source of the vendor policy, or None if vendoring is disabled. Raises NYL-VENDOR-CORRUPT."""
+        """The reader of vendored artifacts, or None if vendoring is disabled. Raises NYL-VENDOR-CORRUPT."""
         mode = self.project.config.vendor.mode
         if self.collector is not None:
             return self.collector
@@ -91,22 +104,22 @@ class RenderSession(Struct, frozen=True, dict=True):
 
     @cached_property
     def git_files(self) -> GitFiles:
-        """The trees of locked commits."""
+        """Reads pinned commits with Git, ignoring vendored copies."""
         return GitFiles(self.repository, self.cache_folder, offline=self.options.offline, unfiltered=self.unfiltered)
 
     @cached_property
     def git_trees(self) -> GitTrees:
-        """The trees of locked commits, subject to the vendor policy."""
+        """Reads pinned commits like `git_files`, but through `vendored` if vendoring is enabled."""
         return CapturedTrees(self.git_files, self.vendored) if self.vendored is not None else self.git_files
 
     @cached_property
     def artifacts(self) -> Artifacts:
-        """The source of charts, remote manifests and locked files."""
+        """Reads artifacts through `vendored`, or through the download cache if vendoring is disabled."""
         return self.vendored or cached_artifacts(self.cache_folder, self.options)
 
     @cached_property
     def known(self) -> Cache:
-        """The render cache, which is empty with `no_cache`."""
+        """The cache of earlier rendering results: `cache`, or an empty cache with `options.no_cache`."""
         return Cache(None) if self.options.no_cache else self.cache
 
     @property
@@ -115,7 +128,7 @@ class RenderSession(Struct, frozen=True, dict=True):
         return vendor_folder(self.tree.project_folder, self.project.config.vendor)
 
     def versions_of(self, tools: Iterable[str]) -> dict[str, str]:
-        """Return each tool's `helm_identity`."""
+        """Return the output of each tool's `version` command, such as `helm version`, or '' if it is not on PATH."""
         return {name: helm_identity(self.environ, name, self.known_versions, self.cancellation) for name in tools}
 
     def close(self) -> None:

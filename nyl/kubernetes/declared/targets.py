@@ -1,4 +1,14 @@
-"""Resolve a target's Cluster and Argo CD instance, and detect shared clusters and overlapping publications."""
+"""Resolve a DeploymentTarget's references, and find targets that could interfere with each other.
+
+A DeploymentTarget, or *target*, renders Releases for one Cluster and publishes the manifests to a directory on a Git
+branch, from which Argo CD syncs them. This module answers three questions:
+
+* Which Cluster, Argo CD instance and values does `--target staging` use? See `select_target`.
+* Do two targets deploy to the same real cluster, even through differently named Clusters? See `ClusterRoute`.
+* Do two targets publish to overlapping directories, such as `apps` and `apps/eu`? See `overlapping_targets`.
+
+A target with `is_template` is never published itself. Each preview publishes a copy, whose `copy_of` is its name.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -22,9 +32,11 @@ from nyl.project.templating.templates import Templates
 VALUES_PLACE = "`values` of the DeploymentTarget or its Cluster"
 """Where error messages suggest defining a missing template value."""
 NAMES = "`values`, `cluster` and `target`"
+"""The template variables, as error messages list them."""
 
 _IMPLICIT_NAMESPACE = "argocd"
 _IN_CLUSTER = "in-cluster"
+"""Argo CD's name for the cluster in which it runs."""
 _LOCAL_HOSTS = frozenset(
     {"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}
     | {"localhost", "127.0.0.1", "::1"}
@@ -50,7 +62,7 @@ class EffectiveTarget(Struct, frozen=True, dict=True):
 
     @cached_property
     def context(self) -> Mapping[str, Any]:
-        """The template variables, except `inputs`."""
+        """The template variables that all of the target's Releases share. Each Release adds its `inputs`."""
         return {"values": self.values, "cluster": self.cluster.document, "target": self.target.document}
 
     @cached_property
@@ -60,18 +72,21 @@ class EffectiveTarget(Struct, frozen=True, dict=True):
 
 
 class SharedContext(Struct, frozen=True):
-    """Two Clusters that count as one only because of their context, whose name need not be unique."""
+    """Two Clusters that nyl assumes to be the same, only because they have the same kubeconfig context name.
+
+    The assumption can be wrong. For example, all k3s clusters have the same context name.
+    """
 
     one: Cluster
     other: Cluster
 
     @classmethod
     def of(cls, one: Cluster, other: Cluster) -> "SharedContext | None":
-        """Return None if the Clusters differ, or if their name or server shows that they are the same."""
+        """Return the pair if the context name is the only sign that they are the same cluster, and otherwise None."""
         return cls(one, other) if is_same_cluster(one, other) and not is_same_server(one, other) else None
 
     def explain(self, found: Diagnostic) -> Diagnostic:
-        """Add the assumption to a diagnostic that depends on it, and offer to correct it before any other fix."""
+        """Add the assumption to a diagnostic's message, and suggest renaming the context as the first fix."""
         message = (
             f"{found.message} nyl assumes that Clusters {self.one.name} and {self.other.name} are the same cluster, "
             f"because both have `live.context: {self.one.context}`."
@@ -84,7 +99,11 @@ class SharedContext(Struct, frozen=True):
 
 
 class ClusterRoute(Struct, frozen=True):
-    """How a target reaches its cluster: the destination, and the Argo CD that resolves it."""
+    """The Cluster that a target deploys to, and the Cluster that runs its Argo CD.
+
+    Both are needed to identify the real cluster, because a destination such as `{name: eu}` is only a name that is
+    registered in one Argo CD.
+    """
 
     cluster: Cluster
     argocd_cluster: Cluster
@@ -106,17 +125,18 @@ class ClusterRoute(Struct, frozen=True):
             if name is not None and other_name is not None:
                 if name == other_name:
                     return True
+                # An Argo CD that manages other Clusters distinguishes them by name, even if they share a context.
                 manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
                 if manages_other_clusters:
                     return False
         return is_same_cluster(self._actual_cluster, other._actual_cluster)
 
     def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
-        """Return the context, if `shares_argocd` holds only because of it."""
+        """If `shares_argocd` is true only because two Clusters have the same context name, return those Clusters."""
         return SharedContext.of(self.argocd_cluster, other.argocd_cluster)
 
     def cluster_assumption(self, other: "ClusterRoute") -> SharedContext | None:
-        """Return the context, if `shares_cluster` holds only because of it."""
+        """If `shares_cluster` is true only because two Clusters have the same context name, return those Clusters."""
         if not self.shares_cluster(other) or self._without_contexts.shares_cluster(other):
             return None
         return SharedContext.of(self._actual_cluster, other._actual_cluster) or self.argocd_assumption(other)
@@ -144,7 +164,7 @@ def is_same_cluster(one: Cluster, other: Cluster) -> bool:
 
 
 def is_same_server(one: Cluster, other: Cluster) -> bool:
-    """Like `is_same_cluster`, but a context is no evidence."""
+    """Check whether two Clusters have the same name or API server. Their contexts are ignored."""
     return is_same_cluster(replace(one, context=None), other)
 
 
@@ -180,7 +200,7 @@ def _registered_name(destination: Destination) -> str | None:
 
 
 def select_target(declarations: Declarations, name: str | None) -> EffectiveTarget:
-    """Resolve the named target, or the only one apart from those of previews.
+    """Resolve the target `name`. Without a name, use the only target, not counting the targets for previews.
 
     Raises NYL-TARGET-UNKNOWN and the errors of `effective_target`.
     """
@@ -258,10 +278,10 @@ def _argocd(declarations: Declarations, target: DeploymentTarget) -> ArgoCDInsta
 
 
 def overlapping_targets(targets: Iterable[DeploymentTarget], own_url: str | None) -> Iterator[NylError]:
-    """Yield NYL-TARGET-OVERLAP for each pair of overlapping prefixes. `own_url` is the project's repository.
+    """Yield NYL-TARGET-OVERLAP for each pair of overlapping targets. `own_url` is the project's repository.
 
-    Both fetch and push URLs are compared, after normalization. Prefixes are compared case-insensitively, as on many
-    file systems.
+    Both fetch and push URLs are compared, after normalization. Each `pathPrefix` is compared case-insensitively, as on
+    many file systems.
     """
     seen: list[DeploymentTarget] = []
     for target in sorted(targets, key=lambda target: (target.location, target.name)):
@@ -286,6 +306,8 @@ def _overlap(one: DeploymentTarget, other: DeploymentTarget, own_url: str | None
     if urls.isdisjoint(other_urls):
         return False
     if _preview_template(one) or _preview_template(other):
+        # The ApplicationSet that deploys previews would take over the Applications of every other target on their
+        # branch. Only previews of the same target can therefore share a branch.
         return _preview_template(one) != _preview_template(other)
     prefix = _comparable_prefix(one)
     other_prefix = _comparable_prefix(other)

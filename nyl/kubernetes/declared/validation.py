@@ -1,6 +1,13 @@
-"""Validate Kubernetes resources across all targets, including name conflicts within an Argo CD instance.
+"""Validate a project's Kubernetes resources without rendering its Releases.
 
-Only ApplicationGroup specs are rendered. Remotes and binding sources are not read.
+Each DeploymentTarget, or *target*, generates a *catalog* for Argo CD: one Application per Release, and the AppProjects
+that they use. `kubernetes_problems` works in two steps:
+
+1. `_TargetValidator` checks each target separately, and collects its Applications and AppProjects.
+2. `_Catalogs` compares those across targets. For example, staging and production conflict if they share an Argo CD and
+   both generate an Application called `web`.
+
+Only ApplicationGroup specs are rendered. Remote repositories and the sources of Release inputs are not read.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -55,8 +62,8 @@ class TargetProject(Struct, frozen=True):
 def kubernetes_problems(project: Project, own_url: str | None, tree: WholeTree | None = None) -> tuple[Diagnostic, ...]:
     """Return the errors and warnings for a project whose repository is at `own_url`.
 
-    Releases of remote groups are skipped. If the source `tree` is passed, empty selections and missing source
-    directories are reported too.
+    Releases in other repositories are skipped. With the project's files in `tree`, this also reports a target that
+    selects no ApplicationGroup, and a group whose source directory is missing or has no Releases.
     """
     problems = Problems()
     declarations = collect_declarations(project, problems)
@@ -81,11 +88,14 @@ class _Catalogs(Struct, frozen=True):
     clusters: Sequence[Cluster]
 
     def errors(self) -> list[NylError]:
-        """Return the conflicts among Clusters with the same name or server."""
+        """Return the conflicts within each real cluster, which several Clusters declare if they share an API server."""
         return self._conflicts({cluster.name: self._canonical_name(cluster) for cluster in self.clusters})
 
     def warnings(self) -> Iterator[Diagnostic]:
-        """Yield the first conflict of each two Clusters that only have the same context."""
+        """Yield one conflict for each pair of Clusters that have only their kubeconfig context name in common.
+
+        These are warnings, because different clusters can have the same context name.
+        """
         for one, other in combinations(self.clusters, 2):
             shared_context = SharedContext.of(other, one)
             if not shared_context:
@@ -99,7 +109,7 @@ class _Catalogs(Struct, frozen=True):
         return next(other.name for other in self.clusters if is_same_server(other, cluster))
 
     def _conflicts(self, names: Mapping[str, str]) -> list[NylError]:
-        """Compare the catalogs in the Clusters that `names` maps to the same name."""
+        """Find conflicts after renaming Clusters. `{"a": "a", "b": "a"}` treats b as a, and skips other Clusters."""
         applications = (replace(app, cluster=names[app.cluster]) for app in self.applications if app.cluster in names)
         included = (project for project in self.projects if project.argocd_cluster in names)
         projects = (replace(project, argocd_cluster=names[project.argocd_cluster]) for project in included)
@@ -136,8 +146,11 @@ class _TargetValidator:
         problems_before = len(self._problems)
         groups = render_groups(self._declarations, effective, self._problems)
         releases = self._releases(target, groups)
+        # After an earlier error, an input of an existing Release could be misreported as unknown.
         if self._declarations_valid and len(self._problems) == problems_before:
             self._check_release_inputs(effective, groups, releases)
+        # A template target is published only as a copy for each preview. The copies have different Applications, and
+        # no AppProjects.
         if target.is_template:
             return
         enabled = (group for group in groups.values() if group.enabled)
@@ -192,7 +205,7 @@ class _TargetValidator:
 def named_applications(
     target: EffectiveTarget, releases: Iterable[GroupRelease], problems: Problems
 ) -> Iterator[NamedApplication]:
-    """Yield the Applications of the Releases and the catalog. Add invalid names to `problems`."""
+    """Yield each Release's Application, then the one that syncs the catalog. Add invalid names to `problems`."""
     names = ApplicationNames(target.context)
     cluster = target.argocd_cluster
     namespace = target.argocd.namespace

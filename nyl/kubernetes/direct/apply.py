@@ -1,7 +1,13 @@
-"""Compare a Release's objects with a cluster, and apply them in the order of their phases and waves.
+"""Compare a Release's rendered objects with a cluster, or apply them, for `nyl diff` and `nyl apply`.
 
-A ConfigMap tracks the applied objects, so that nyl can report those that were later removed from the Release. A diff
-prints an object in full if the API server cannot dry-run it.
+Both commands call `LiveCluster.resolve` to read the objects' live state, and create an `Inventory` to find objects that
+were removed from the Release. They then call `diff_objects` or `Applier.apply`.
+
+Objects are applied in four *phases*: Namespaces and CRDs, pre-hooks, ordinary objects, and post-hooks. Each phase is
+divided into *waves* by Argo CD's `sync-wave` or Helm's `hook-weight` annotation.
+
+A *task* is a hook that runs to completion: a Job, Pod or Workflow. An existing task is deleted and created again, so
+that it reruns. The exception is an install hook, such as `helm.sh/hook: pre-install`, which runs only once.
 """
 
 import dataclasses
@@ -58,6 +64,7 @@ class ClusterObject(Struct, frozen=True):
     content: bytes
     schedule: Schedule
     live: Mapping[str, Any] | None = None
+    """The object in the cluster, or None if it does not exist."""
 
     @property
     def kind(self) -> KindName:
@@ -66,17 +73,20 @@ class ClusterObject(Struct, frozen=True):
 
     @property
     def is_generated(self) -> bool:
-        """Whether the API server chooses a new name each time."""
+        """Whether the object uses `generateName`, so that every apply creates a new one."""
         return self.identity.is_generated
 
     @property
     def is_kept(self) -> bool:
-        """Whether this is an install hook that already ran."""
+        """Whether this is an install hook that already exists, and is therefore not run again."""
         return self.live is not None and self.schedule.is_task and not self.schedule.reruns
 
     @property
     def field_manager(self) -> str:
-        """Objects from `kubectl apply` keep its manager. Otherwise changes would conflict and removed fields stay."""
+        """The field manager for server-side apply: `nyl`, or `kubectl` for an object from `kubectl apply`.
+
+        If nyl applied such an object under its own name, changed fields would conflict and removed fields would stay.
+        """
         entries = self.live["metadata"].get("managedFields", ()) if self.live else ()
         managers = {entry.get("manager") for entry in entries}
         if _FIELD_MANAGER not in managers and managers & {"kubectl", "kubectl-client-side-apply"}:
@@ -118,7 +128,7 @@ class LiveCluster:
         return self.check(self.kubectl.run(KubectlVerb.CREATE, probe, *options)).stdout
 
     def resolve(self, objects: Sequence[DirectObject], namespace: str) -> list[ClusterObject]:
-        """Default the objects' namespaces according to the cluster's scopes, and read their live state."""
+        """Read the objects' live state. Namespaced objects that do not set a namespace are put in `namespace`."""
         self.discover()
         manifests = [_parse(obj.content) for obj in objects]
         scopes = self._scopes | _declared_scopes(manifests)
@@ -172,7 +182,7 @@ class LiveCluster:
 
 
 class Applier(Struct, frozen=True):
-    """Applies a Release. `hook_timeout` is in seconds; without it, hooks are started but not awaited."""
+    """Applies a Release. `hook_timeout` is in seconds; without it, tasks are started but not awaited."""
 
     cluster: LiveCluster
     announce: Callable[[str], None]
@@ -180,7 +190,7 @@ class Applier(Struct, frozen=True):
     hook_timeout: float | None = None
 
     def apply(self, objects: Sequence[ClusterObject]) -> None:
-        """Apply each stage. Raises ClusterError at the first one that fails."""
+        """Apply the objects wave by wave. Raises ClusterError at the first wave that fails."""
         ordered = sorted(objects, key=lambda obj: obj.schedule)
         for (phase, _), members in groupby(ordered, key=lambda obj: (obj.schedule.phase, obj.schedule.wave)):
             self._apply_wave(list(members))
@@ -212,7 +222,7 @@ class Applier(Struct, frozen=True):
         return hook.identity
 
     def _drop_finished(self, tasks: set[ObjectIdentity]) -> list[str]:
-        """Remove the tasks that succeeded, and describe the others."""
+        """Remove the tasks that succeeded from the set, and describe those still running. Raise if one failed."""
         live = self.cluster.get(tasks)
         for task in sorted(tasks):
             if task not in live:
@@ -227,6 +237,7 @@ class Applier(Struct, frozen=True):
         return [f"hook {task}" for task in tasks]
 
     def _wait_for_definitions(self, objects: Sequence[ClusterObject]) -> None:
+        """Wait until the cluster serves each kind that the Release both defines with a CRD and uses."""
         needed = _declared_scopes(obj.manifest for obj in objects).keys() & {obj.kind for obj in objects}
         if needed:
             self._wait(
@@ -235,6 +246,7 @@ class Applier(Struct, frozen=True):
             )
 
     def _wait(self, pending: Callable[[], Collection[str]], seconds: float) -> None:
+        """Poll until `pending` returns no more names."""
         deadline = time.monotonic() + seconds
         for attempt in attempts(time.sleep, None, Backoff()):
             names = ", ".join(sorted(pending()))
@@ -247,7 +259,10 @@ class Applier(Struct, frozen=True):
 
 
 def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool:
-    """Add the differences to the cluster's output, and return whether there are any. Raises ClusterError."""
+    """Add the differences to the cluster's output, and return whether there are any. Raises ClusterError.
+
+    `kubectl diff` needs a server-side dry run. An object for which that is impossible is printed in full instead.
+    """
     missing_namespaces = _missing_namespaces(cluster, objects)
     crd_kinds = _declared_scopes(obj.manifest for obj in objects)
     definitions_differ = _diff(cluster, [obj for obj in objects if obj.schedule.phase is Phase.DEFINITIONS])
@@ -264,8 +279,10 @@ def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool
             cluster.output.append(_as_added_file(obj, "new"))
             differs = True
         elif obj.live and obj.schedule.reruns:
+            # An apply deletes this task first, so a change to an immutable field is not an error.
             differs |= _diff(cluster, [obj], _IMMUTABLE_ERRORS, "replaced")
         elif obj.kind in crd_kinds and definitions_differ:
+            # The dry run uses the installed CRD, which may reject an object that the Release's CRD accepts.
             may_need_new_crd.append(obj)
         else:
             ordinary.append(obj)
@@ -275,7 +292,10 @@ def diff_objects(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> bool
 
 
 class Inventory:
-    """The inventory is advisory, so failures to read or write it are warnings."""
+    """A ConfigMap that lists a Release's applied objects, so that nyl can report those later removed from the Release.
+
+    The list is only used for that report, so failures to read or write it are warnings.
+    """
 
     def __init__(self, cluster: LiveCluster, release: str, namespace: str, objects: Sequence[ClusterObject]) -> None:
         self._cluster = cluster
@@ -283,8 +303,9 @@ class Inventory:
         # Namespaces are not tracked: they are generated only with --target, and deleting one deletes its contents.
         self._current = {obj.identity for obj in objects if not obj.is_generated and obj.kind != ("", "Namespace")}
         self._recorded: set[ObjectIdentity] | None = None
+        """The ConfigMap's list, or None if it could not be read."""
         self.others: list[ObjectIdentity] = []
-        """The recorded objects that still exist and are not among `objects`."""
+        """The objects from earlier applies that still exist in the cluster, but are not among `objects`."""
         try:
             self._read()
         except (ClusterError, msgspec.DecodeError) as error:
@@ -340,6 +361,7 @@ def _with_namespace(obj: DirectObject, manifest: Manifest, default: str) -> Clus
 
 
 def _missing_namespaces(cluster: LiveCluster, objects: Sequence[ClusterObject]) -> set[str]:
+    """Return the objects' namespaces that do not exist yet. Warn about those that the Release does not create."""
     in_release = {obj.identity.name: obj.live for obj in objects if obj.kind == ("", "Namespace")}
     external = {obj.identity.namespace for obj in objects if obj.live is None} - {"", *in_release}
     try:
@@ -359,6 +381,7 @@ def _diff(cluster: LiveCluster, objects: Sequence[ClusterObject], expected: Sequ
     except ClusterError as error:
         if not any(message in str(error) for message in expected):
             raise
+    # Discard the partial output. If there are several objects, diff them one by one to find those that fail.
     del cluster.output[start:]
     if len(objects) == 1:
         cluster.output.append(_as_added_file(objects[0], note))

@@ -1,6 +1,13 @@
-"""Render a single Release for `nyl render`, `nyl diff` and `nyl apply`.
+"""Render one Release for the *direct* commands, `nyl render`, `nyl diff` and `nyl apply`, which do not use Argo CD.
 
-The file can be in the project or in a checkout of another repository, such as a remote group's source.
+Normally, nyl renders all Releases of a DeploymentTarget, or *target*, and publishes the manifests to a Git branch. The
+target selects ApplicationGroups, or *groups*, and each group contains the Release files in its source directory. The
+target's `spec.releaseInputs` supply the Releases' inputs, with one *binding* per group, Release and input.
+
+For `nyl render --target staging applications/shop/web.yaml`, the caller takes two steps:
+
+1. `project_source` loads the file. For a file in a checkout of another repository, `checkout_source` does.
+2. `render_release` finds the file's group, `shop`, and returns the objects that staging would publish for the Release.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -43,10 +50,12 @@ from nyl.project.resources import RELEASES
 
 
 class DirectSource(Struct, frozen=True):
-    """A Release and the project that provides its charts."""
+    """A Release file, ready to render."""
 
     bundle: BundleSource
+    """Locates the Release's *bundle*: its own file, and the files that it includes."""
     project: ExpansionProject
+    """The files and settings with which the Release's charts are found."""
     is_own: bool
     """Whether the file is in this project and can therefore belong to a local group."""
 
@@ -60,13 +69,15 @@ class InputChoice(Struct, frozen=True):
     """The input options of a direct command."""
 
     overrides: Mapping[str, Any] = {}
+    """Input values from the command line. They take precedence over bindings and defaults."""
     group: str | None = None
     """The group whose bindings apply. Defaults to the group that contains the file."""
     defaults_only: bool = False
+    """Whether to ignore the target's bindings."""
 
     @property
     def is_published(self) -> bool:
-        """Whether the inputs are those of the published Release."""
+        """Whether the options leave the inputs as they are when the target is published."""
         return not (self.overrides or self.defaults_only)
 
 
@@ -78,7 +89,7 @@ class DirectObject(Struct, frozen=True):
 
 
 class DirectRelease(Struct, frozen=True):
-    """A rendered bundle and the Namespaces that it owns, without catalog objects.
+    """A Release's rendered objects and the Namespaces that it owns, without Argo CD Applications and AppProjects.
 
     Namespaces and CustomResourceDefinitions come first. Other objects are sorted by path.
     """
@@ -98,10 +109,9 @@ def render_release(
     choice: InputChoice,
     open_state: Callable[[], PublicationState],
 ) -> DirectRelease:
-    """Render a Release. Without a target, `values` is empty and inputs come from overrides and defaults.
+    """Render a Release. Raises NYL-INPUT-BINDING, NYL-INPUT-MISSING, NYL-INPUT-INVALID and rendering errors.
 
-    With the target's bindings, the result matches the published tree. Otherwise the Release is rendered in isolation.
-    Raises NYL-INPUT-BINDING, NYL-INPUT-MISSING, NYL-INPUT-INVALID and rendering errors.
+    `open_state` opens the branch to which the target publishes, because a binding can read a file from it.
     """
     check_overrides(source.document, choice.overrides)
     if target is None:
@@ -117,6 +127,7 @@ def render_release(
     if choice.is_published and direct.publishes(group):
         return _extract_from_target(session, source, target, group, open_state)
 
+    # The target does not publish the Release with these inputs or in this group, but the group's bindings still apply.
     inputs = direct.inputs(group, choice.overrides, open_state)
     values = inputs.values(ReleaseAddress(group.name, source.document.name)) if source.document.inputs else None
     return _IsolatedRenderer(session, source, direct, group).render(values, inputs.warnings)
@@ -211,28 +222,29 @@ class DirectTarget(Struct, frozen=True):
         return tuple(name for name, source in local if source_files(source, [file]))
 
     def group(self, chosen: str | None) -> ApplicationGroup:
-        """Return the group whose bindings apply. See `binding_group`."""
+        """Return the group `chosen`, or else the only group that contains the file. Raises NYL-INPUT-BINDING."""
         file = self.source.bundle.entry_file
         return self.groups[binding_group(self.target.target, self.groups, self.containing, file, chosen)]
 
     def only_group(self) -> ApplicationGroup | None:
-        """Return the only group that contains the file. It determines namespaces when no bindings apply."""
+        """Return the group that contains the file, or None if there are none or several."""
         names = self.containing
         return self.groups[names[0]] if len(names) == 1 else None
 
     def publishes(self, group: ApplicationGroup) -> bool:
-        """Check whether this is the only enabled group that contains the Release."""
+        """Check whether `group` is the only enabled group that contains the Release."""
         enabled = [name for name in self.containing if self.groups[name].enabled]
         return enabled == [group.name]
 
     def inputs(
         self, group: ApplicationGroup, overrides: Mapping[str, Any], open_state: Callable[[], PublicationState]
     ) -> ResolvedInputs:
-        """Resolve the Release's inputs from the group's bindings and the overrides. See `resolve_release`."""
+        """Resolve the Release's inputs from the group's bindings and the overrides."""
         document = self.source.document
         address = ReleaseAddress(group.name, document.name)
         release = GroupRelease(group, document)
         remote = RemoteReleases(self.session)
+        # Bindings are resolved in the context of a TargetPlan, so build one that contains only this Release.
         plan = TargetPlan(self.session, self.target, {group.name: group}, frozenset(), {address: release}, remote)
         sources = input_sources(self.session, open_state)
         return resolve_release(plan.binding_context, address, document, overrides, sources)
@@ -257,7 +269,9 @@ def _extract_from_target(
     directory = release_folder(group.output_path, source.document.name) + "/"
     files = {path: file for path, file in rendered.files.items() if path.startswith(directory)}
     contents = rendered.contents.read_many(list(files))
+    # A file without an identity, such as a placeholder, is not a Kubernetes object.
     objects = [DirectObject(file.identity, contents[path]) for path, file in files.items() if file.identity]
+    # Omit the warnings about other source files. An origin is a source location, such as `web.yaml:12`.
     sources = {Location.parse(file.origin).file for file in files.values()}
     warnings = tuple(
         warning for warning in rendered.warnings if warning.location is None or warning.location.file in sources

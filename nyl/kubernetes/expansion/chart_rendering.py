@@ -1,11 +1,18 @@
-"""Run `helm template`, cache its output and reject nondeterministic charts.
+"""Run `helm template`, cache its output and reject charts that render differently each time.
 
-Most charts use nondeterministic functions only in branches that the values disable, or sort the result. nyl therefore
-rewrites the templates to fail when they call such a function. If the rewritten chart renders, none of the replaced
-calls ran, so its output equals the original chart's and one render is enough.
+A caller gets a chart's output from `ChartRenderer.rendered`. If that also returns *variants*, outputs that differ from
+the first, the caller parses and patches them all, and `stable_objects` checks whether a difference remains.
 
-Otherwise, repeat renders detect random values. They replace `now` with a past date, because timestamps are equal within
-a second.
+Most charts call a nondeterministic function, such as `randAlphaNum`, only in a branch that the values disable. To find
+out with few runs of Helm, nyl rewrites temporary copies of the templates:
+
+1. *Guard*: `{{ randAlphaNum 16 }}` becomes `{{ fail 16 }}`. If the guarded chart renders, no replaced call ran. Its
+   output then equals the original chart's, and one render is enough.
+2. *Backdate*: otherwise, nyl renders the original chart and compares it with repeat renders. In those, `now` becomes a
+   past date, because two renders within a second would have the same timestamp.
+
+A third rewrite serves a warning. To *probe* a chart, nyl makes `.Capabilities.APIVersions.Has` fail with the API's name
+whenever it would return false. That reveals the APIs that the chart checks for, but that the Cluster does not declare.
 """
 
 import hashlib
@@ -37,18 +44,22 @@ _HIGH_ENTROPY = (
     "genPrivateKey|genCA|genCAWithKey|genSelfSignedCert|genSelfSignedCertWithKey|genSignedCert|genSignedCertWithKey|"
     "htpasswd|bcrypt|encryptAES|getHostByName"
 )
+"""Nondeterministic template functions for which one repeat render is enough to show a difference."""
 _LOW_ENTROPY = "keys|values|shuffle|randInt"
-"""Functions with few possible results, so that two renders can match by chance."""
+"""Functions with few possible results, so that two renders can match by chance. `keys` and `values` vary in order."""
 
+# These expressions parse Go templates. An *action* is the text from `{{` to `}}`.
 _GO_STRING = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
 _ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_GO_STRING})*))""", re.DOTALL)
+"""A comment, or an action without its closing braces. The group `code` is set only for an action."""
 _ARGUMENTS = rf"""(?>(?:[^|()"`']|{_GO_STRING}|\((?:[^()"`']|{_GO_STRING})*\))*)"""
+"""A call's arguments, up to the next `|` or unmatched `)`."""
 _PIPE_IGNORING_ORDER = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
 _ORDER_IGNORED = (
     rf"(?:keys|values)(?={_ARGUMENTS}{_PIPE_IGNORING_ORDER})"
     rf"""|(?:sortAlpha|len|empty|has\s+(?:[\w.$]+|"[\w./-]*"))\s+\(\s*(?:keys|values)(?={_ARGUMENTS}\))"""
 )
-"""Calls such as `keys .Values.env | sortAlpha` and `len (keys .Values.env)`."""
+"""Calls whose order cannot affect the output, such as `keys .Values.env | sortAlpha` and `len (keys .Values.env)`."""
 _MAP_LISTING = (
     r"(?P<listing>(?:\{\{-?|[(=]|\b(?:range|if|with)\s)\s*(?:keys|values))\s+(?P<map>[.$][\w.]*)(?=\s*(?:[|)]|-?\Z))"
 )
@@ -58,16 +69,22 @@ _TOKEN = re.compile(
     rf"|(?<![\w.$])(?:{_ORDER_IGNORED}|(?P<call>{_HIGH_ENTROPY}|{_LOW_ENTROPY}))\b",
     re.DOTALL,
 )
+"""Finds a string (group `literal`), a `_MAP_LISTING` (`listing` and `map`) or another nondeterministic call (`call`).
+
+A match without any group is an `_ORDER_IGNORED` call, which needs no rewriting.
+"""
 _FUNCTION_NAMES = frozenset(f"{_HIGH_ENTROPY}|{_LOW_ENTROPY}".encode().split(b"|"))
 _WORDS_ONLY = re.sub(rb"\W", b" ", bytes(range(256)))
-"""A table for `bytes.translate`, which finds words much faster than a regular expression."""
+"""A `bytes.translate` table that turns punctuation into spaces. It finds words much faster than a regex."""
 _ACTION = re.compile(r"\{\{(?!-?\s*/\*).*?\}\}", re.DOTALL)
+"""A whole action that is not a comment. Unlike `_ACTION_CODE`, it ends at the first `}}`, even inside a string."""
 _REPEATS_BY_FUNCTION = {
     re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count
     for functions, count in ((_LOW_ENTROPY, 4), (_HIGH_ENTROPY, 1))
 }
 """The number of repeat renders for a template that calls one of the functions. The first match applies."""
 _NOW = re.compile(r"\"(?:\\.|[^\"\\])*\"|`[^`]*`|(?<![\w.$])now\b(?!\s*:=)")
+"""Matches a call of `now`. It also matches whole strings, so that the word is not found inside one."""
 _PAST_DATE = '(toDate "2006-01-02 15:04:05" "2001-02-03 04:05:06")'
 _TEMPLATE_OR_SUBCHART = re.compile(r"(?:charts/[^/]+/)*(?:templates/.*|charts/[^/]+\.tgz)")
 """The paths that may be rewritten. A chart can read its other files through `.Files`, so they must stay unchanged."""
@@ -100,11 +117,13 @@ class ChartCall(Struct, frozen=True):
     kube_version: str | None
     api_versions: tuple[str, ...]
     title: str
+    """The document that uses the chart, such as `HelmChart web`, for error messages."""
     location: Location
     value_files: tuple[ValueFile, ...] = ()
     """Passed to Helm unchanged, before `values`."""
     options: tuple[str, ...] = ("--include-crds",)
     cluster: str | None = None
+    """The name of the Cluster that declares `kube_version` and `api_versions`, if any."""
 
 
 class _Output(Struct, frozen=True):
@@ -132,7 +151,8 @@ class ChartRenderer:
     ) -> bytes:
         """Return the output of `helm template`. Raises NYL-HELM-UNAVAILABLE and NYL-CHART-FAILED.
 
-        Differing repeat renders are appended to `variants`. Without that list, they raise NYL-CHART-UNSTABLE.
+        Repeat renders that differ from the output are appended to `variants`. If `variants` is None, a difference
+        raises NYL-CHART-UNSTABLE instead. Warnings are appended to `warnings`.
         """
         key = self._cache_key(call)
         output = self._outputs.get(key)
@@ -156,7 +176,8 @@ class ChartRenderer:
         return _Output(zlib.compress(output, 1), undeclared, skips_schema=_SKIP_SCHEMA in call.options)
 
     def _render_guarded(self, call: ChartCall, undeclared: list[str]) -> bytes | None:
-        """Return the output if one render shows that it is deterministic."""
+        """Render the guarded chart. Return None if the chart may be nondeterministic, and needs repeat renders."""
+        # A chart can render values as templates with `tpl`, and the guard does not cover those.
         if any(_data_may_vary("values.yaml", file.data) for file in call.value_files):
             return None
         if any(map(_may_vary, strings_in(call.values))):
@@ -173,6 +194,7 @@ class ChartRenderer:
             raise
 
     def _render_repeatedly(self, call: ChartCall, variants: list[bytes] | None, undeclared: list[str]) -> bytes:
+        """Return the original chart's output, after comparing it with backdated renders."""
         output = self._render_probing(call, undeclared)
         files = tuple(map(_backdate_file, call.value_files))
         backdated = replace(
@@ -192,7 +214,11 @@ class ChartRenderer:
         return output
 
     def _render_probing(self, call: ChartCall, undeclared: list[str]) -> bytes:
-        """Render the chart, and add the APIs that it asks for in vain to `undeclared`."""
+        """Render the chart, and append the APIs that it checks for but the Cluster does not declare to `undeclared`.
+
+        Each failed probe reveals one API, which the next probe exempts. A probe that succeeds has the normal output.
+        """
+        # A list that was recorded from a live cluster is complete, so every other API really is absent.
         while not is_recorded(call.api_versions) and len(undeclared) < _MAX_PROBES:
             probed = _probe_chart(call.content, exempt=undeclared)
             if probed is call.content:  # The chart has no API checks.
@@ -215,6 +241,7 @@ class ChartRenderer:
             return result.stdout
         if result.needs_network and _SKIP_SCHEMA not in call.options:
             raise _RemoteSchema
+        # Replace the temporary paths in Helm's message with the names that the user knows.
         reason = result.failure.replace(str(folder), call.reference)
         for path, file in zip(paths, files, strict=True):
             reason = reason.replace(str(path), file.name)
@@ -265,6 +292,7 @@ def guard_template(text: str) -> tuple[str, list[str]]:
         if token["literal"]:
             literals.append(token["literal"])
         if token["map"]:
+            # The new argument evaluates to the map if it has fewer than two entries, and fails otherwise.
             return token.expand(r"\g<listing> (and (or (lt (len \g<map>) 2) (fail)) \g<map>)")
         return "fail" if token["call"] else token[0]
 
@@ -272,14 +300,17 @@ def guard_template(text: str) -> tuple[str, list[str]]:
 
 
 def reverse_map_order(text: str) -> str:
-    """Reverse the results of `keys` and `values`. Go usually lists a small map in the same order, hiding variation."""
+    """Rewrite calls such as `keys .Values.env` to `keys .Values.env | reverse`."""
     return _replace_tokens(text, lambda token: f"{token[0]} | reverse" if token["map"] else token[0])
 
 
 def stable_objects(
     call: ChartCall, renders: Sequence[Sequence[Manifest]], warnings: list[Diagnostic]
 ) -> Sequence[Manifest]:
-    """Return the objects, without the test hooks if those vary. Raises NYL-CHART-UNSTABLE if other objects do."""
+    """Compare the renders of one chart, and return the objects on which they agree.
+
+    If only Helm test hooks vary, omit all test hooks with a warning. Raises NYL-CHART-UNSTABLE if other objects vary.
+    """
     if len(renders) == 1:
         return renders[0]
     varying = _varying_objects(renders)
@@ -305,7 +336,7 @@ def _varying_objects(renders: Sequence[Sequence[Manifest]]) -> list[Manifest]:
 
 
 def renderings_to_compare(content: ChartContent, values: Mapping[str, Any]) -> int:
-    """Return the number of extra renders needed: 0 unless a template or value uses a nondeterministic function."""
+    """Return the number of repeat renders needed: 0 unless a template or value uses a nondeterministic function."""
     return max((_repeats_needed(text) for text in (*_template_texts(content), *strings_in(values))), default=0)
 
 
@@ -361,7 +392,11 @@ def _repeats_needed(text: str) -> int:
 
 
 def _guard_chart(content: ChartContent) -> ChartContent | None:
-    """Guard a chart's templates. Return None if a nondeterministic call is in data, which must not be changed."""
+    """Guard the templates of a chart and its subcharts. Return the same object if they need no guard.
+
+    Return None if a data file or string literal contains a nondeterministic call. The chart may pass that text to
+    `tpl`, but may also print it unchanged, so it cannot be rewritten.
+    """
     files = dict(content.files)
     for path, data in content.files.items():
         if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
@@ -413,7 +448,7 @@ def _warnings(call: ChartCall, output: _Output) -> Iterator[Diagnostic]:
 
 
 def _data_may_vary(path: str, data: bytes) -> bool:
-    """Check whether a file that `tpl` may render has a nondeterministic call, except in documentation."""
+    """Check whether a data file, which a chart may pass to `tpl`, has a nondeterministic call. Markdown is ignored."""
     if path.endswith(_DOCUMENTATION) or b"{{" not in data or not _may_vary(data.decode(errors="replace")):
         return False
     if path.endswith("values.yaml"):
@@ -479,6 +514,7 @@ def _render_error(call: ChartCall, reason: str, undeclared: Sequence[str]) -> Ny
 
 
 def _replace_tokens(text: str, replacement: Callable[[re.Match[str]], str]) -> str:
+    """Replace each `_TOKEN` in a template's actions. `_mentions_function` quickly skips text without such calls."""
 
     def in_action(action: re.Match[str]) -> str:
         if action["code"] and _mentions_function(action[0]):
@@ -507,7 +543,7 @@ def _template_texts(content: ChartContent) -> Iterator[str]:
 
 
 def _backdate_file(file: ValueFile) -> ValueFile:
-    # Backquotes do not end a quoted YAML string.
+    # Write the date with backquotes, because a double quote could end the YAML string that contains the action.
     text = _replace_now(file.data.decode(errors="surrogateescape"), _PAST_DATE.replace('"', "`"))
     return replace(file, data=text.encode(errors="surrogateescape"))
 

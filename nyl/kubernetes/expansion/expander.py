@@ -1,4 +1,12 @@
-"""Expand a bundle recursively until only ordinary Kubernetes objects remain."""
+"""Replace a Release's charts, kustomizations and remote manifests with the Kubernetes objects that they produce.
+
+Those documents are *expandable*. `expandable` parses each into a `Use`: a `ChartUse`, `KustomizeUse` or `RemoteUse`.
+A chart's output can itself contain a HelmChart document, so `Expander.expand` works in levels. It expands the documents
+of one level in parallel, and repeats until only ordinary objects remain.
+
+The result also lists the files, downloads and tools that the objects depend on. With `context.only_inputs`, only that
+list is produced, without rendering. The caller uses it to check whether earlier output is still current.
+"""
 
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -47,10 +55,11 @@ _MAX_NESTED = 1_000
 
 
 class _Item(Struct, frozen=True):
-    """An object, and the documents that it was expanded from, outermost first."""
+    """A document in one level."""
 
     manifest: Manifest
     chain: tuple[str, ...] = ()
+    """The titles of the documents that it was expanded from, outermost first."""
 
 
 class _Expansion(Struct, frozen=True):
@@ -74,6 +83,8 @@ class _Expansion(Struct, frozen=True):
 
 @dataclass
 class _Dependencies:
+    """The dependencies and warnings of all expansions so far. See `_Expansion` for the fields."""
+
     sources: dict[str, str] = field(default_factory=dict)
     folders: set[str] = field(default_factory=set)
     artifacts: dict[str, str] = field(default_factory=dict)
@@ -164,6 +175,7 @@ class Expander:
     def _next_level(
         self, level: Sequence[_Item], jobs: Mapping[int, Future[_Expansion]], dependencies: _Dependencies
     ) -> list[_Item]:
+        """Wait for the jobs, and return `level` with each expandable document replaced by its objects."""
         problems = Problems()
         result: list[_Item] = []
         for index, item in enumerate(level):
@@ -207,6 +219,7 @@ class Expander:
             return chart.content
 
         call = _default_call(manifest, use.title, context)
+        # nyl itself downloads and renders the kustomization's `helmCharts`.
         charts = KustomizeCharts(call, pull, partial(self._render, warnings=warnings))
         with locate_errors(manifest.location):
             directory = build.add(use.path, context.project.files, context.project.folder)
@@ -217,11 +230,13 @@ class Expander:
             except ValueError as error:
                 fix = "run `kustomize build` to reproduce the error, and check that Git does not ignore a needed file"
                 raise NylError(Code.KUSTOMIZE_FAILED, f"{use.title}: cannot build {use.path}: {error}", fix) from None
+        # Omit each URL's query, which can contain an access token.
         for url in sorted(unpinned.partition("?")[0] for unpinned in build.unpinned_urls):
             warnings.append(
                 manifest.warning(f"{use.title} uses {url} without a digest", "commit the file, or use a RemoteManifest")
             )
         parent = _with_provenance(manifest, f"{use.title} ({use.path})")
+        # If a chart renders differently each time, `charts.variants` has the builds with its other outputs.
         renders = [
             self._patch(helm_manifests(output, parent, use.title), manifest, use, context)
             for output in (first, *charts.variants)
@@ -241,7 +256,8 @@ class Expander:
         for declared in build.charts:
             if not declared.is_pulled:
                 continue
-            # A patch may replace this version. A missing input only causes a render, which reports any real error.
+            # The declared version may not exist, because a patch can replace it. If the chart is then missing from the
+            # dependencies, the caller renders the Release, which reports any real error.
             with suppress(NylError):
                 reference = chart_reference(declared.repository, declared.name, declared.version)
                 build.artifacts.update(self._charts.inputs(reference, context.project, manifest.location).artifacts)
@@ -250,9 +266,11 @@ class Expander:
     def _chart_inputs(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> _Expansion:
         chart = self._charts.inputs(use.reference, context.project, manifest.location)
         reader = TreeReader(context.project.files, dict(chart.sources), links=dict(chart.links))
-        # Files inside a packaged chart appear to be missing. A deleted file changes the inputs, so a render reports it.
+        # `Charts.inputs` does not unpack a chart archive, so the values files in it appear to be missing. Ignoring that
+        # is safe: a deleted file changes the dependencies, so the caller renders the Release, which reports it.
         lenient = replace(use, ignores_missing_value_files=True)
         with locate_errors(manifest.location):
+            # Reading the files records them in `reader`.
             list(read_value_files(lenient, chart, reader, context.project.folder, manifest.location))
         return _Expansion(use.title, (), reader.sources, chart.folders, chart.artifacts, links=reader.links)
 
@@ -278,6 +296,7 @@ class Expander:
             self._patch(helm_manifests(output, parent, use.title, warnings), parent, use, context)
             for output in self._render(call, warnings)
         ]
+        # `stable_objects` rejects a chart whose renders still differ after patching.
         objects = without_repeated_crds(stable_objects(call, renders, warnings))
         return _Expansion(use.title, objects, reader.sources, chart.folders, chart.artifacts, warnings, reader.links)
 
