@@ -143,7 +143,7 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
             publication.text("pathPrefix"),
         ),
         files=fields.digests("files", _is_file),
-        inputs=fields.digests("inputs", bool),
+        inputs=fields.digests("inputs", is_key=bool),  # Any non-empty key is valid.
         commit=source.commit("commit"),
         owner=_owner(owner) if owner is not None else None,
         project=ProjectIdentity(project.text("path"), project.optional_text("repository")) if project else None,
@@ -155,9 +155,10 @@ def decode(data: bytes, place: str = INDEX_PATH) -> Index:
 
 
 def _owner_data(owner: IndexOwner) -> dict[str, Any]:
-    place = owner.place
-    written = {_STATE_FIELD: {"repository": place.repository, "ref": place.ref, "path": place.path}} if place else {}
-    return {"environment": owner.environment, "uid": owner.uid, **written}
+    data: dict[str, Any] = {"environment": owner.environment, "uid": owner.uid}
+    if place := owner.place:
+        data[_STATE_FIELD] = {"repository": place.repository, "ref": place.ref, "path": place.path}
+    return data
 
 
 def _owner(fields: "_Fields") -> IndexOwner:
@@ -231,11 +232,9 @@ class _Fields:
 
 
 def _is_file(path: str) -> bool:
-    segments = path.split("/")
-    return path != INDEX_PATH and all(
-        part and part not in (".", "..") and part.lower() != ".git" and "\\" not in part and "\0" not in part
-        for part in segments
-    )
+    if path == INDEX_PATH or "\\" in path or "\0" in path:
+        return False
+    return all(part not in ("", ".", "..") and part.lower() != ".git" for part in path.split("/"))
 
 
 def _reject(place: str, reason: str, fix: str = "restore the index from Git history or a backup") -> NoReturn:

@@ -18,9 +18,9 @@ from nyl.kubernetes.model.tree import FileFacts
 LIMIT = 255
 """Maximum length of a file name, in bytes."""
 _UNSAFE = re.compile(r"[^A-Za-z0-9.-]|\A\.|\.\Z")
-_DEVICE = re.compile(r"(?:con|prn|aux|nul|com[0-9]|lpt[0-9])(?:\.|\Z)", re.IGNORECASE)
-_CUT_ESCAPE = re.compile(r"%[0-9A-F]?\Z")
-_DIGEST = 16
+_WINDOWS_DEVICE = re.compile(r"(?:con|prn|aux|nul|com[0-9]|lpt[0-9])(?:\.|\Z)", re.IGNORECASE)
+_INCOMPLETE_ESCAPE = re.compile(r"%[0-9A-F]?\Z")
+_HASH_LENGTH = 16
 _File = TypeVar("_File")
 INDEX_PATH = "_nyl/index.json"
 """The ownership index."""
@@ -134,7 +134,7 @@ def encode_segment(name: str, suffix: str = "") -> str:
     if not name:
         raise ValueError("a path segment cannot be empty")
     stem = _UNSAFE.sub(_escape, name)
-    if _DEVICE.match(stem):
+    if _WINDOWS_DEVICE.match(stem):
         stem = f"%{ord(stem[0]):02X}{stem[1:]}"
     return (stem if len(stem) + len(suffix) <= LIMIT else _shorten(stem, len(suffix))) + suffix
 
@@ -171,5 +171,5 @@ def _escape(match: re.Match[str]) -> str:
 
 def _shorten(stem: str, reserved: int) -> str:
     # Stems never contain `_`, so a shortened name cannot collide with a regular one.
-    kept = stem[: LIMIT - reserved - 1 - _DIGEST]
-    return f"{_CUT_ESCAPE.sub('', kept)}_{hashlib.sha256(stem.encode()).hexdigest()[:_DIGEST]}"
+    kept = stem[: LIMIT - reserved - 1 - _HASH_LENGTH]
+    return f"{_INCOMPLETE_ESCAPE.sub('', kept)}_{hashlib.sha256(stem.encode()).hexdigest()[:_HASH_LENGTH]}"

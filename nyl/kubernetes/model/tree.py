@@ -158,24 +158,26 @@ class TreeChanges(Struct, frozen=True):
         return not (self.added or self.changed or self.removed)
 
 
-_EDITS = {None: EditKind.REMOVED, NOT_A_FILE: EditKind.REPLACED}
+_EDIT_BY_DIGEST = {None: EditKind.REMOVED, NOT_A_FILE: EditKind.REPLACED}
 
 
 def tree_changes(wanted: DesiredFiles, owned: Mapping[str, str], present: ExistingFiles) -> TreeChanges:
     """Compare desired and existing files. `owned` maps indexed paths to digests."""
     digests = present.digests
-    suspended = wanted.suspended & owned.keys() - wanted.files.keys()
-    files = {**wanted.files, **{path: digests[path] for path in suspended if digests.get(path)}}
+    suspended = (wanted.suspended & owned.keys()) - wanted.files.keys()
+    suspended_files = {path: digests[path] for path in suspended if digests.get(path)}
+    owned_after = {**wanted.files, **suspended_files}
+    newly_owned = owned_after.keys() - owned.keys()
     written = {path for path, digest in wanted.files.items() if digests.get(path) != digest}
-    obsolete = owned.keys() - files.keys() - wanted.read_state - suspended
+    obsolete = owned.keys() - owned_after.keys() - wanted.read_state - suspended
     unowned = [path for path in present.paths if path not in owned and path not in wanted.adopted]
     return TreeChanges(
-        files,
-        tuple(sorted(written - owned.keys())),
-        tuple(sorted(written & owned.keys())),
-        tuple(sorted(path for path in obsolete if path in digests)),
-        tuple(sorted(edits_of(owned, digests))),
-        tuple(sorted(set(_obstacles(written | (files.keys() - owned.keys()), unowned)))),
+        files=owned_after,
+        added=tuple(sorted(written - owned.keys())),
+        changed=tuple(sorted(written & owned.keys())),
+        removed=tuple(sorted(path for path in obsolete if path in digests)),
+        edits=tuple(sorted(edits_of(owned, digests))),
+        obstacles=tuple(sorted(set(_path_conflicts(written | newly_owned, unowned)))),
     )
 
 
@@ -205,9 +207,10 @@ def recover_owned_files(
     for path in owned.keys() | pending.keys():
         accepted = {index[path] for index in (owned, pending) if path in index}
         digest = digests.get(path)
+        must_exist = path in owned and path in pending
         if digest in accepted:
             recovered[path] = str(digest)
-        elif digest is not None or (path in owned and path in pending):
+        elif digest is not None or must_exist:
             recovered[path] = owned.get(path) or pending[path]
     return recovered
 
@@ -217,27 +220,29 @@ def edits_of(owned: Mapping[str, str], digests: Mapping[str, str]) -> Iterator[M
     for path, digest in owned.items():
         actual = digests.get(path)
         if actual != digest:
-            yield ManualEdit(path, _EDITS.get(actual, EditKind.CHANGED))
+            yield ManualEdit(path, _EDIT_BY_DIGEST.get(actual, EditKind.CHANGED))
 
 
-def _obstacles(claimed: Collection[str], unowned: Collection[str]) -> Iterator[PathConflict]:
+def _path_conflicts(rendered: Collection[str], unowned: Collection[str]) -> Iterator[PathConflict]:
+    """Yield the unowned files that are in the way. A rendered `a/b` conflicts with `a/B`, `a`, `a/b/c` and `A/c`."""
     if not unowned:
         return
-    files = {fold_path(path): path for path in claimed}
-    folders = {fold_path(folder): folder for path in claimed for folder in _folders(path)}
+    files = {fold_path(path): path for path in rendered}
+    folders = {fold_path(folder): folder for path in rendered for folder in _parent_directories(path)}
     for path in unowned:
         conflict = files.get(fold_path(path)) or folders.get(fold_path(path))
         if conflict is not None:
             yield PathConflict(conflict, path)
             continue
-        for folder in _folders(path):
+        for folder in _parent_directories(path):
             key = fold_path(folder)
-            if key in files or folders.get(key, folder) != folder:
+            is_spelled_differently = key in folders and folders[key] != folder
+            if key in files or is_spelled_differently:
                 yield PathConflict(files.get(key) or folders[key], path)
                 break
 
 
-def _folders(path: str) -> Iterator[str]:
+def _parent_directories(path: str) -> Iterator[str]:
     end = path.find("/")
     while end >= 0:
         yield path[:end]

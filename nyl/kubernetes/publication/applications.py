@@ -173,10 +173,11 @@ class TreeFiles(Struct, frozen=True, dict=True):
         """Return the objects for which Argo CD deletes nothing in an Application until a person confirms."""
         if not application.cascades:
             return []
-        word = b"" if any(option.endswith("=confirm") for option in application.options) else b"=confirm"
+        is_inherited = any(option.endswith("=confirm") for option in application.options)
+        required_text = b"" if is_inherited else b"=confirm"
         return [
             manifest
-            for manifest in self.manifests(self.contents[application].values(), (word,)).values()
+            for manifest in self.manifests(self.contents[application].values(), containing=(required_text,)).values()
             if "confirm" in (application.option(manifest, "Prune"), application.option(manifest, "Delete"))
             and is_deleted_with(application, manifest)
         ]

@@ -45,9 +45,11 @@ class BranchPlace(Struct, frozen=True):
     def fetch_head(self) -> str | None:
         """Fetch the branch's commit. A branch that the user tracks needs its new history too, for `git pull`."""
         refs = self.refs
-        tracking = refs.tracking_ref(self.ref) if isinstance(refs, Remote) and refs.repository.is_shallow else None
-        is_tracked = tracking is not None and refs.repository.resolve(tracking) is not None
-        return (refs.fetch(self.ref) if is_tracked else refs.fetch_depth(1, self.ref)).get(self.ref)
+        if isinstance(refs, Remote) and refs.repository.is_shallow:
+            tracking = refs.tracking_ref(self.ref)
+            if tracking is not None and refs.repository.resolve(tracking) is not None:
+                return refs.fetch(self.ref).get(self.ref)
+        return refs.fetch_depth(1, self.ref).get(self.ref)
 
     def __str__(self) -> str:
         return f"{self.branch} of {self.refs.description}"
@@ -195,10 +197,11 @@ def cached_head(place: BranchPlace, reader: ObjectReader) -> PublishedFolder:
     if not isinstance(place.refs, Remote):
         return read_head(place, reader)
     tracking = place.refs.tracking_ref(place.ref)
-    resolved = [reader.resolve(ref) for ref in (place.refs.kept_ref(place.ref), tracking) if ref]
-    commits = [commit for commit in resolved if commit]
-    newest = commits[-1] if len(commits) == 2 and is_ancestor(place.refs.repository, commits[0], commits[1:]) else None
-    return PublishedFolder(place, reader, newest or next(iter(commits), None), is_cached=True)
+    nyl_head = reader.resolve(place.refs.kept_ref(place.ref))
+    user_head = reader.resolve(tracking) if tracking else None
+    if nyl_head and user_head and is_ancestor(place.refs.repository, nyl_head, [user_head]):
+        return PublishedFolder(place, reader, user_head, is_cached=True)
+    return PublishedFolder(place, reader, nyl_head or user_head, is_cached=True)
 
 
 def remember_head(place: BranchPlace, commit: str) -> None:
@@ -226,7 +229,7 @@ def push_tree_changes(
     files = {folder + path: content for path, content in changes.items()}
     spec = CommitSpec(message.encode(), committer.identity, committer.seconds, parents, files)
     signing = place.refs.repository.signing
-    was_required = signing.is_required
+    was_signing_required = signing.is_required
     commit = CommitWriter(place.refs.repository).write([spec])[0]
     point("after publication commit")
     result = _push(place.refs, RefUpdate(place.ref, commit, published.commit), go_on)
@@ -234,7 +237,7 @@ def push_tree_changes(
     # A push can succeed although its response is lost, and a retry is then rejected because the branch has moved.
     if not result.accepted and not _was_pushed(place, commit, result):
         # The rejection showed that the remote requires signatures, so the commit is written again with one.
-        if signing.is_required and not was_required and go_on():
+        if signing.is_required and not was_signing_required and go_on():
             return push_tree_changes(published, changes, message, committer, go_on)
         raise _push_error(place, published.commit, result)
     remember_head(place, commit)
@@ -308,8 +311,8 @@ def _push_error(place: BranchPlace, expected: str | None, result: PushResult) ->
             "published.",
             "run the command again to render from the new branch head",
         )
-    blocker = explain_push_failure(result)
-    if not result.answered and blocker is None:
+    cause = explain_push_failure(result)
+    if not result.answered and cause is None:
         return NylError(
             Code.REMOTE_UNAVAILABLE,
             f"{place.refs.description} did not respond to the push, and branch {place.branch} is unchanged: "
@@ -319,14 +322,17 @@ def _push_error(place: BranchPlace, expected: str | None, result: PushResult) ->
     response = "; ".join(
         dict.fromkeys(line for line in _response_lines(place.ref, result.reasons, result.text) if line)
     )
+    quoted_response = f": {response}" if response else ""
+    message = f"{place.refs.description} rejected the push to {place.ref}{quoted_response}. Nothing was published."
+    if cause:
+        alternative = "repository" if cause.of_repository else "branch or repository"
+        return NylError(
+            Code.PUSH_REFUSED, f"{message} {cause.why}", f"{cause.fix}, or publish to another {alternative}"
+        )
     return NylError(
         Code.PUSH_REFUSED,
-        f"{place.refs.description} rejected the push to {place.ref}{f': {response}' if response else ''}. "
-        f"Nothing was published.{f' {blocker.why}' if blocker else ''}",
-        f"{blocker.fix}, or publish to another {'repository' if blocker.of_repository else 'branch or repository'}"
-        if blocker
-        else f"allow this runner to push to {place.ref} (add a branch rule bypass, or `contents: write` in GitHub "
-        "Actions)",
+        message,
+        f"allow this runner to push to {place.ref} (add a branch rule bypass, or `contents: write` in GitHub Actions)",
     )
 
 

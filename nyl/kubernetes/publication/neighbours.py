@@ -124,7 +124,7 @@ class DeclaredTarget:
         except NylError:
             inputs = ResolvedInputs({}, {})
         jobs = release_jobs(self.plan, inputs)
-        jobs = {address: job for address, job in jobs.items() if _has_inputs(self.releases[address], inputs)}
+        jobs = {address: job for address, job in jobs.items() if _are_inputs_known(self.releases[address], inputs)}
         with suppress(NylError):
             return CompiledReleases(self.plan.session, jobs).releases
         results: dict[ReleaseAddress, RenderedRelease | NylError] = {}
@@ -220,6 +220,6 @@ def was_for_another_cluster(index: Index, cluster: Cluster, declarations: Declar
     return former is not None and not is_same_cluster(former, cluster)
 
 
-def _has_inputs(release: GroupRelease, inputs: ResolvedInputs) -> bool:
+def _are_inputs_known(release: GroupRelease, inputs: ResolvedInputs) -> bool:
     effective = inputs.effective.get(release.address, {})
     return all(name in effective and effective[name].source not in _FROM_UNITS for name in release.document.inputs)

@@ -75,29 +75,34 @@ def checked_update(
     changes_cluster = published.index is not None and was_for_another_cluster(
         published.index, tree.cluster, declarations
     )
-    is_new_here = changes_cluster or _is_redirected(old, new)
-    comparison = _Comparison(tree, NO_FILES if is_new_here else old, new, neighbours)
-    found = list(comparison.diagnostics())
-    kept = comparison.old.objects.keys()
-    in_use = _with_users(
-        lambda users: [each.diagnostic for each in namespace_errors(old, new, users)], neighbours, kept
-    )
-    losses = tuple(_error(each) for each in (*in_use, *found) if each.severity is Severity.ERROR)
-    warnings = _with_users(partial(update_warnings, tree, published, update, declarations), neighbours, kept)
-    warnings += [each for each in found if each.severity is Severity.WARNING]
-    return CheckedUpdate(replace(update, losses=losses), warnings)
+    is_new_in_cluster = changes_cluster or _changes_destination(old, new)
+    comparison = _Comparison(tree, NO_FILES if is_new_in_cluster else old, new, neighbours)
+    conflicts = list(comparison.diagnostics())
+    own_objects = comparison.old.objects.keys()
+
+    def namespaces_in_use(users: OtherUsers) -> list[Diagnostic]:
+        return [error.diagnostic for error in namespace_errors(old, new, users)]
+
+    in_use = _check_with_namespace_users(namespaces_in_use, neighbours, ignored=own_objects)
+    errors = tuple(_error(problem) for problem in (*in_use, *conflicts) if problem.severity is Severity.ERROR)
+    general_warnings = partial(update_warnings, tree, published, update, declarations)
+    warnings = _check_with_namespace_users(general_warnings, neighbours, ignored=own_objects)
+    warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
+    return CheckedUpdate(replace(update, losses=errors), warnings)
 
 
 def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
     """Warn about unprotected objects that leave a tree for a neighbour's."""
     leaving = {key: found for key, found in old.objects.items() if key not in new.objects}
-    namespaces = {key for key in new.objects if key.defined_namespace}
+    staying_namespaces = {key for key in new.objects if key.defined_namespace}
     for neighbour in (each for each in neighbours if each.shares_cluster):
-        takers = {}
+        new_owners = {}
         for key, found in leaving.items():
-            if key.defined_namespace is None and (taker := _taker(neighbour, key, found.application)):
-                takers[key] = neighbour.describe(taker)
-        yield from _explained(_moves(old, takers, new.applications, namespaces), neighbour.cluster_assumption)
+            is_namespace = key.defined_namespace is not None
+            if not is_namespace and (owner := _owner_in_neighbour(neighbour, key, found.application)):
+                new_owners[key] = neighbour.describe(owner)
+        warnings = _warn_about_moves(old, new_owners, new.applications, staying_namespaces)
+        yield from _with_assumption(warnings, neighbour.cluster_assumption)
 
 
 class _Comparison(Struct, frozen=True):
@@ -114,52 +119,55 @@ class _Comparison(Struct, frozen=True):
             if neighbour.read_error is not None:
                 yield _unread_warning(neighbour, neighbour.read_error)
             if neighbour.shares_argocd:
-                yield from self._judged(self._shared_applications(neighbour), neighbour, neighbour.argocd_assumption)
+                conflicts = self._shared_applications(neighbour)
+                yield from self._soften_if_doubtful(conflicts, neighbour, neighbour.argocd_assumption)
             if neighbour.shares_cluster:
-                yield from self._judged(self._shared_objects(neighbour), neighbour, neighbour.cluster_assumption)
-                yield from _explained(self._arrivals(neighbour), neighbour.cluster_assumption)
+                conflicts = self._shared_objects(neighbour)
+                yield from self._soften_if_doubtful(conflicts, neighbour, neighbour.cluster_assumption)
+                yield from _with_assumption(self._arrival_warnings(neighbour), neighbour.cluster_assumption)
         yield from departure_warnings(self.old, self.new, self.neighbours)
 
-    def _judged(
+    def _soften_if_doubtful(
         self, conflicts: Iterable[Diagnostic], neighbour: Neighbour, assumption: SharedContext | None
     ) -> Iterable[Diagnostic]:
         """Reduce the conflicts to one warning if the targets may be in different clusters and already overlap."""
         if assumption is not None and self._already_overlaps(neighbour):
             conflicts = _first_as_warning(conflicts)
-        return _explained(conflicts, assumption)
+        return _with_assumption(conflicts, assumption)
 
     def _already_overlaps(self, neighbour: Neighbour) -> bool:
         """Check whether both targets have published an Application or object that is not just moving."""
-        rivals = (rival for file, rival in neighbour.files.applications.items() if file in self.old.paths)
-        if any(_keeps_application(neighbour, rival) for rival in rivals if rival.file in self.new.paths):
-            return True
-        return any(self._conflict(neighbour, key) is _Conflict.LIVE for key in self._named_objects())
+        for file, application in neighbour.files.applications.items():
+            if file in self.old.paths and file in self.new.paths and _keeps_application(neighbour, application):
+                return True
+        return any(self._conflict(neighbour, key) is _Conflict.LIVE for key in self._exclusive_objects())
 
-    def _arrivals(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
-        """Warn about objects that join this tree before the neighbour has published their removal."""
-        added = (key for key in self._named_objects() if key not in self.old.objects and key in neighbour.files.objects)
-        takers = {
-            key: f"{self.new.objects[key].application} of DeploymentTarget {self.tree.target.name}"
-            for key in added
-            if not _keeps_object(neighbour, key)
-        }
-        if not takers:
+    def _arrival_warnings(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
+        """Warn about objects that move to this target before the neighbour has published their removal."""
+        new_owners = {}
+        for key in self._exclusive_objects():
+            is_added = key not in self.old.objects
+            if is_added and key in neighbour.files.objects and not _keeps_object(neighbour, key):
+                new_owners[key] = f"{self.new.objects[key].application} of DeploymentTarget {self.tree.target.name}"
+        if not new_owners:
             return
         applications = neighbour.files.applications
         remaining = {file: each for file, each in applications.items() if _keeps_application(neighbour, each)}
-        objects = neighbour.files.objects.items()
-        staying = {key for key, found in objects if found.application.file in remaining and key.defined_namespace}
-        yield from _moves(neighbour.files, takers, remaining, staying)
+        staying_namespaces = {
+            key
+            for key, found in neighbour.files.objects.items()
+            if found.application.file in remaining and key.defined_namespace
+        }
+        yield from _warn_about_moves(neighbour.files, new_owners, remaining, staying_namespaces)
 
     def _shared_applications(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         for file, application in self.new.applications.items():
             is_added = file not in self.old.paths
-            rival = neighbour.files.applications.get(file)
-            if rival is not None and _keeps_application(neighbour, rival):
-                yield self._application_conflict(
-                    application, neighbour, _Conflict.ADDED if is_added else _Conflict.LIVE
-                )
-            elif rival is None and is_added and str(application) in neighbour.declared.application_names:
+            theirs = neighbour.files.applications.get(file)
+            if theirs is not None and _keeps_application(neighbour, theirs):
+                conflict = _Conflict.ADDED if is_added else _Conflict.LIVE
+                yield self._application_conflict(application, neighbour, conflict)
+            elif theirs is None and is_added and str(application) in neighbour.declared.application_names:
                 yield self._application_conflict(application, neighbour, _Conflict.DECLARED)
 
     def _application_conflict(self, application: TreeApplication, other: Neighbour, conflict: _Conflict) -> Diagnostic:
@@ -167,7 +175,7 @@ class _Comparison(Struct, frozen=True):
         location = Location.parse(self.tree.files[application.file].origin)
         template = f"{{% if target.metadata.name == '{name}' %}}{name}-{{% endif %}}{{{{ release.name }}}}"
         fix = f'set `applicationNameTemplate: "{template}"` in the spec of its ApplicationGroup'
-        if application.is_catalog:
+        if application.is_catalog:  # The "catalog" is the parent Application that syncs the others, its "children".
             fix = f"set `spec.catalogApplication.name: {name}-catalog` in DeploymentTarget {name}"
         elif conflict is _Conflict.LIVE:
             fix = f"publish {_ORPHAN} in both targets and wait until Argo CD has synced it, then {fix}"
@@ -185,17 +193,17 @@ class _Comparison(Struct, frozen=True):
 
     def _shared_objects(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
         conflicts: dict[tuple[TreeApplication, _Conflict], dict[ObjectKey, FileFacts]] = {}
-        for key in self._named_objects():
+        for key in self._exclusive_objects():
             if conflict := self._conflict(neighbour, key):
                 found = self.new.objects[key]
                 conflicts.setdefault((found.application, conflict), {})[key] = self.tree.files[found.path]
         name = self.tree.target.name
         for (application, conflict), objects in conflicts.items():
-            rival = neighbour.describe(_taker(neighbour, next(iter(objects)), application))
+            other_owner = neighbour.describe(_owner_in_neighbour(neighbour, next(iter(objects)), application))
             fix = self._object_fix(objects, application, conflict)
             if conflict is _Conflict.ADDED:
                 fix += f"; to move the objects instead, remove them from {neighbour.name} and publish that target first"
-            yield _object_conflict(objects, name, f"Application {rival}", fix, conflict.severity)
+            yield _object_conflict(objects, name, f"Application {other_owner}", fix, conflict.severity)
 
     def _object_fix(self, objects: Collection[ObjectKey], application: TreeApplication, conflict: _Conflict) -> str:
         name = self.tree.target.name
@@ -204,12 +212,12 @@ class _Comparison(Struct, frozen=True):
             return (
                 f"publish the annotation {_KEEP} on these objects and the group's volumes, and `namespace.policy: "
                 "Retain` in the group, in both targets; when Argo CD has synced that change, "
-                + _separation(objects, name, namespace, "its ApplicationGroup")
+                + _separation_fix(objects, name, namespace, "its ApplicationGroup")
             )
         # Another namespace would also move the objects that the Application has deployed.
         if application.file in self.old.paths:
-            return _exclusion("each of these objects", name)
-        return _separation(objects, name, namespace, "its ApplicationGroup", _KEEP_VOLUMES)
+            return _exclusion_fix("each of these objects", name)
+        return _separation_fix(objects, name, namespace, "its ApplicationGroup", _KEEP_VOLUMES)
 
     def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
         is_added = key not in self.old.objects
@@ -219,7 +227,7 @@ class _Comparison(Struct, frozen=True):
             return None
         return _Conflict.ADDED if is_added else _Conflict.LIVE
 
-    def _named_objects(self) -> Iterator[ObjectKey]:
+    def _exclusive_objects(self) -> Iterator[ObjectKey]:
         return (key for key, found in self.new.objects.items() if _is_exclusive(key, self.tree.files[found.path]))
 
 
@@ -243,25 +251,25 @@ def _declared_by_both(first: DeclaredTarget, second: DeclaredTarget) -> Iterator
     for objects in conflicts.values():
         key = next(iter(objects))
         release = second.objects[key].release
-        rival = f"Release {first.objects[key].release.address} of DeploymentTarget {first.target.name}"
+        other_owner = f"Release {first.objects[key].release.address} of DeploymentTarget {first.target.name}"
         group = f"ApplicationGroup {release.group.name} ({release.group.location})"
         name = second.target.name
-        fix = _separation(objects, name, release.destination or "", group, _KEEP_VOLUMES)
+        fix = _separation_fix(objects, name, release.destination or "", group, _KEEP_VOLUMES)
         fix += f"; if only {name} is deployed so far, change {first.target.name} instead"
-        yield _object_conflict(objects, name, rival, fix, Severity.ERROR)
+        yield _object_conflict(objects, name, other_owner, fix, Severity.ERROR)
 
 
 def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterator[NylError]:
     """Yield an error for each part of a tree whose deletion would delete a neighbour's objects."""
     if not neighbours:
         return
-    found = _with_users(partial(_deleted_namespaces, files), neighbours)
+    problems = _check_with_namespace_users(partial(_deleted_namespaces, files), neighbours)
     for neighbour in neighbours:
         if neighbour.shares_argocd:
-            found += _explained(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
+            problems += _with_assumption(_deleted_applications(files, neighbour), neighbour.argocd_assumption)
         if neighbour.shares_cluster:
-            found += _explained(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
-    yield from map(_error, found)
+            problems += _with_assumption(_deleted_objects(files, neighbour), neighbour.cluster_assumption)
+    yield from map(_error, problems)
 
 
 def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
@@ -281,10 +289,14 @@ def _deleted_applications(files: TreeFiles, neighbour: Neighbour) -> Iterator[Di
 
 
 def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnostic]:
-    keys = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
-    owners = {files.objects[key].path: files.objects[key].application for key in keys}
-    deleted = (found for path, found in files.manifests(owners).items() if is_deleted_with(owners[path], found))
-    if lost := [str(found.identity) for found in deleted if not found.identity.is_generated]:
+    shared = (key for key in files.objects if key in neighbour.files.objects and key.defined_namespace is None)
+    owners = {files.objects[key].path: files.objects[key].application for key in shared}
+    lost = [
+        str(manifest.identity)
+        for path, manifest in files.manifests(owners).items()
+        if is_deleted_with(owners[path], manifest) and not manifest.identity.is_generated
+    ]
+    if lost:
         yield Diagnostic(
             Code.OBJECT_TAKEN,
             f"The teardown would delete {counted(len(lost), 'object')} that DeploymentTarget {neighbour.name} also "
@@ -293,8 +305,9 @@ def _deleted_objects(files: TreeFiles, neighbour: Neighbour) -> Iterator[Diagnos
         )
 
 
-def _explained(found: Iterable[Diagnostic], assumption: SharedContext | None) -> Iterable[Diagnostic]:
-    return map(assumption.explain, found) if assumption else found
+def _with_assumption(diagnostics: Iterable[Diagnostic], assumption: SharedContext | None) -> Iterable[Diagnostic]:
+    """Add the assumption about the cluster, if there is one, to each message and fix."""
+    return map(assumption.explain, diagnostics) if assumption else diagnostics
 
 
 def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
@@ -302,21 +315,22 @@ def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
     return (replace(first, severity=Severity.WARNING) for first in islice(conflicts, 1))
 
 
-def _with_users(
+def _check_with_namespace_users(
     check: Callable[[OtherUsers], list[Diagnostic]],
     neighbours: Sequence[Neighbour],
     ignored: Collection[ObjectKey] = (),
 ) -> list[Diagnostic]:
-    """Run a check that depends on who else uses a namespace, and explain the results that rest on an assumption."""
-    found = check(partial(_users, neighbours, ignored))
+    """Call `check` with a function that lists the neighbours' Applications in a namespace."""
+    diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
-    if not found or assumption is None:
-        return found
-    certain = check(partial(_users, [each for each in neighbours if not each.cluster_assumption], ignored))
-    return [each if each in certain else assumption.explain(each) for each in found]
+    if not diagnostics or assumption is None:
+        return diagnostics
+    certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
+    certain = check(partial(_namespace_users, certain_neighbours, ignored))
+    return [each if each in certain else assumption.explain(each) for each in diagnostics]
 
 
-def _users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], namespace: str) -> list[str]:
+def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], namespace: str) -> list[str]:
     """Describe the neighbours' Applications that have objects in a namespace, other than the `ignored` ones."""
     users = set()
     for neighbour in (each for each in neighbours if each.shares_cluster):
@@ -324,15 +338,16 @@ def _users(neighbours: Iterable[Neighbour], ignored: Collection[ObjectKey], name
             if key.namespace == namespace and key not in ignored:
                 users.add(neighbour.describe(found.application))
         # Without the published tree, only the declarations show who uses the namespace.
-        for address, name in neighbour.declared.applications.items() if neighbour.read_error else ():
-            if neighbour.declared.releases[address].destination == namespace:
-                users.add(neighbour.describe(name))
+        if neighbour.read_error:
+            for address, name in neighbour.declared.applications.items():
+                if neighbour.declared.releases[address].destination == namespace:
+                    users.add(neighbour.describe(name))
     return sorted(users)
 
 
 def _keeps_application(neighbour: Neighbour, application: TreeApplication) -> bool:
     """Check whether a published Application stays. If that is unknown, one that is prepared for a move does not."""
-    if neighbour.is_ahead:
+    if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
     if neighbour.declared.plan is None:
         return application.cascades or application.is_catalog
@@ -345,56 +360,62 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
         return True
     found = neighbour.files.objects[key]
     application = found.application
-    remains = _keeps_application(neighbour, application)
-    is_unknown = neighbour.declared.plan is None or _unrendered(neighbour, application) is not None
-    manifest = neighbour.files.manifests([found.path]).get(found.path) if is_unknown else None
-    return manifest is not None and is_lost(manifest, application, application if remains else None)
+    successor = application if _keeps_application(neighbour, application) else None
+    is_unknown = neighbour.declared.plan is None or _unrendered_application(neighbour, application) is not None
+    if not is_unknown:
+        return False
+    manifest = neighbour.files.manifests([found.path]).get(found.path)
+    return manifest is not None and is_lost(manifest, application, successor)
 
 
-def _taker(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
-    """Return the neighbour's Application that has or will have an object of `application`."""
+def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
+    """Return the name of the neighbour's Application that has, or will have, an object of our `application`."""
     if key in neighbour.files.objects:
         return str(neighbour.files.objects[key].application)
     declared = neighbour.declared
     if key in declared.objects:
         return declared.applications.get(declared.objects[key].release.address)
-    name = _unrendered(neighbour, application)
+    name = _unrendered_application(neighbour, application)
     is_published = any(str(child) == name for child in neighbour.files.children)
     return None if is_published else name
 
 
-def _unrendered(neighbour: Neighbour, application: TreeApplication) -> str | None:
-    """Return the Application of the neighbour's unrendered Release with the same name and namespace, if any."""
-    name = application.directory.rpartition("/")[2]
+def _unrendered_application(neighbour: Neighbour, application: TreeApplication) -> str | None:
+    """Find a Release that the neighbour cannot render, and whose name and namespace match those of `application`.
+
+    Returns the name of that Release's Application. A Release cannot be rendered if it is broken or needs unit outputs.
+    """
+    _group_directory, _, release_name = application.directory.rpartition("/")
     for release in neighbour.declared.unrendered:
-        if release.document.name == name and release.destination == application.destination_namespace:
+        if release.document.name == release_name and release.destination == application.destination_namespace:
             return neighbour.declared.applications.get(release.address)
     return None
 
 
-def _moves(
+def _warn_about_moves(
     files: TreeFiles,
-    takers: Mapping[ObjectKey, str],
-    successors: Mapping[str, TreeApplication],
-    staying: Collection[ObjectKey],
+    new_owners: Mapping[ObjectKey, str],
+    remaining_applications: Mapping[str, TreeApplication],
+    staying_namespaces: Collection[ObjectKey],
 ) -> Iterator[Diagnostic]:
-    """Warn about objects that leave a tree, and about their Namespaces unless those are `staying`."""
-    namespaces = {key.namespace: taker for key, taker in takers.items()}
+    """Warn about objects that leave the tree `files`. `new_owners` describes the Application that each moves to."""
+    owner_by_namespace = {key.namespace: owner for key, owner in new_owners.items()}
     moved: dict[TreeApplication, dict[str, str]] = {}
     for key, found in files.objects.items():
-        is_following = key.defined_namespace in namespaces and key not in staying
-        taker = namespaces[key.defined_namespace or ""] if is_following else takers.get(key)
-        if taker is not None:
-            moved.setdefault(found.application, {})[found.path] = taker
-    for application, paths in moved.items():
-        yield from move_warnings(files, application, successors.get(application.file), paths)
+        new_owner = new_owners.get(key)
+        if key.defined_namespace in owner_by_namespace and key not in staying_namespaces:
+            new_owner = owner_by_namespace[key.defined_namespace or ""]
+        if new_owner is not None:
+            moved.setdefault(found.application, {})[found.path] = new_owner
+    for application, owner_by_path in moved.items():
+        yield from move_warnings(files, application, remaining_applications.get(application.file), owner_by_path)
 
 
 def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
     return key.defined_namespace is None and facts.identity is not None and not facts.identity.is_generated
 
 
-def _is_redirected(old: TreeFiles, new: TreeFiles) -> bool:
+def _changes_destination(old: TreeFiles, new: TreeFiles) -> bool:
     return bool(old.children and new.children and old.children[0].cluster != new.children[0].cluster)
 
 
@@ -402,18 +423,21 @@ def _error(diagnostic: Diagnostic) -> NylError:
     return NylError(diagnostic.code, diagnostic.message, diagnostic.fix, location=diagnostic.location)
 
 
-def _separation(objects: Collection[ObjectKey], target: str, namespace: str, group: str, caution: str = "") -> str:
-    """Describe the edits that give a target separate objects. `caution` follows a change of the group's namespace."""
+def _separation_fix(objects: Collection[ObjectKey], target: str, namespace: str, group: str, caution: str = "") -> str:
+    """Return the advice on how to give `target` separate objects: another namespace where possible, or an exclusion.
+
+    `group` describes the ApplicationGroup to edit, and `caution` is appended to the advice to change its namespace.
+    """
     steps = []
     if any(key.namespace != namespace for key in objects):
-        steps.append(_exclusion(f"each object outside the namespace {namespace}", target))
+        steps.append(_exclusion_fix(f"each object outside the namespace {namespace}", target))
     if any(key.namespace == namespace for key in objects):
         value = f"{{{{ '{target}-{namespace}' if target.metadata.name == '{target}' else '{namespace}' }}}}"
         steps.append(f'set `destinationNamespace: "{value}"` in the spec of {group}{caution}')
     return ", and ".join(steps)
 
 
-def _exclusion(objects: str, target: str) -> str:
+def _exclusion_fix(objects: str, target: str) -> str:
     return (
         f"enclose {objects} in `{{% if target.metadata.name != '{target}' %}}` and `{{% endif %}}`, or give it another "
         f"name in {target}"
@@ -421,13 +445,13 @@ def _exclusion(objects: str, target: str) -> str:
 
 
 def _object_conflict(
-    objects: Mapping[ObjectKey, FileFacts], target: str, rival: str, fix: str, severity: Severity
+    objects: Mapping[ObjectKey, FileFacts], target: str, other_owner: str, fix: str, severity: Severity
 ) -> Diagnostic:
     location = Location.parse(next(iter(objects.values())).origin)
     identities = enumerated([facts.identity for facts in objects.values()])
     message = (
-        f"{location}: DeploymentTarget {target} defines {counted(len(objects), 'object')} that {rival} also defines "
-        f"in the same cluster: {identities}."
+        f"{location}: DeploymentTarget {target} defines {counted(len(objects), 'object')} that {other_owner} also "
+        f"defines in the same cluster: {identities}."
     )
     return Diagnostic(Code.OBJECT_TAKEN, message, fix, severity, location=location)
 

@@ -69,9 +69,9 @@ def published_update(tree: RenderedTree, published: PublishedFolder, owner: Inde
     Raises NYL-TREE-INDEX, NYL-PATH-REFUSED, and NYL-TREE-FOREIGN if the prefix overlaps another target's tree.
     """
     _check_paths(tree, published.place)
-    for folder, other in _overlapping(published):
-        if other != tree.target.name:
-            raise foreign_tree(f"{folder or 'The root'} on {published.place}", other, tree.target)
+    for folder, other_target in _overlapping(published):
+        if other_target != tree.target.name:
+            raise foreign_tree(f"{folder or 'The root'} on {published.place}", other_target, tree.target)
     index = published.index
     digests = published.digests(tree.files.keys() | (index.paths if index else ()), tree.files)
     present = ExistingFiles([path for path in published.entries if path != INDEX_PATH], digests)
@@ -91,16 +91,19 @@ def update_warnings(
     new = TreeFiles.rendered(tree)
     if changes.is_empty:
         return []
-    is_central = bool(declarations.argocd_instances)
-    others = _abandoned_trees(tree, published, declarations)
-    warnings = list(filter(None, (overlap_warning(other, new, is_central=is_central) for other in others)))
-    if changes.removed or any(
+    has_central_argocd = bool(declarations.argocd_instances)
+    warnings: list[Diagnostic] = []
+    for abandoned in _abandoned_trees(tree, published, declarations):
+        if warning := overlap_warning(abandoned, new, is_central=has_central_argocd):
+            warnings.append(warning)
+    may_remove_objects = bool(changes.removed) or any(
         path.startswith(CATALOG_FOLDER) or path.endswith(PLACEHOLDER) for path in changes.written
-    ):
+    )
+    if may_remove_objects:
         warnings += removal_warnings(TreeFiles.published(published), new, other_users)
-    if published.index and (restored := set(published.index.unconfirmed) - set(update.index.unconfirmed)):
-        warnings += restoration_warnings(new, restored)
     if published.index:
+        if restored := set(published.index.unconfirmed) - set(update.index.unconfirmed):
+            warnings += restoration_warnings(new, restored)
         warnings += map(_tool_warning, tool_changes(published.index, update.index, changes.changed))
     return warnings
 
@@ -203,7 +206,9 @@ def _abandoned_trees(tree: RenderedTree, published: PublishedFolder, declaration
     for other in published.other_trees():
         with suppress(NylError):  # Another tree's invalid index does not affect this one.
             index = other.index
-            if index is None or (index.target != tree.target.name and index.target in declarations.targets):
+            if index is None:
+                continue
+            if index.target != tree.target.name and index.target in declarations.targets:
                 continue
             has_own_argocd = index.cluster in declarations.clusters and not declarations.argocd_instances
             if index.cluster == tree.cluster.name or not has_own_argocd:
