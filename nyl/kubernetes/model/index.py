@@ -1,4 +1,13 @@
-"""Read and write `_nyl/index.json`, the ownership index of a target's prefix."""
+"""Read and write `_nyl/index.json`, the index of the files that nyl owns in a directory of rendered manifests.
+
+nyl renders a DeploymentTarget (a "target") into a "tree" of files, and publishes the tree to a directory of a Git
+branch, the target's "prefix". The index in that directory has the digest of each file:
+
+    {"target": "staging", "files": {"shop/web/service/shop/web.yaml": "9f86d0..."}, ...}
+
+The next publication uses it to delete obsolete files and to detect manual edits. It calls `decode` on the old index,
+builds a new one, and writes that with `encode` unless `same_tree` finds no difference.
+"""
 
 import json
 import re
@@ -19,13 +28,15 @@ VERSION = 1
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _COMMIT = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _CARRIED = "@carried/"
+"""Starts the `inputs` key of a file, such as a build's `images.json`, that is copied from the worktree to the tree."""
 _PUBLICATION = "@publication/"
+"""Starts the `inputs` key of a file that is read from the published tree."""
 _STATE_FIELD = "state"
 """The stored name of `IndexOwner.place`."""
 
 
 class IndexPublication(Struct, frozen=True):
-    """A tree's destination. `repository` is a URL, or None for the project's repository."""
+    """A tree's destination. `repository` is a URL, or None for the project's repository. `revision` is the branch."""
 
     repository: str | None
     revision: str
@@ -33,10 +44,10 @@ class IndexPublication(Struct, frozen=True):
 
 
 class OwnerPlace(Struct, frozen=True):
-    """The location of an owner's state, which distinguishes owners from different projects."""
+    """Where nyl's state for the publishing unit is stored. This distinguishes the units of different projects."""
 
     repository: str
-    """The same in every clone, without credentials."""
+    """Identifies the repository in a form that is the same in every clone and has no credentials."""
     ref: str
     path: str = ""
 
@@ -56,7 +67,10 @@ class IndexOwner:
 
 @dataclass(frozen=True)
 class Index:
-    """The files that nyl owns under a target's prefix, and their sources."""
+    """The files that nyl owns under a target's prefix, and their sources.
+
+    Fields with `compare=False` are saved with the next publication, but a change to them does not cause one.
+    """
 
     target: str
     cluster: str
@@ -64,20 +78,24 @@ class Index:
     files: Mapping[str, str] = field(default_factory=dict)
     """Path relative to the prefix -> hex digest. Excludes the index itself."""
     inputs: Mapping[str, str] = field(default_factory=dict)
-    """Repository-relative path of a source file, or an `@…` key -> bare hex digest."""
+    """Source -> hex digest. A source is a file's path in the repository, or a key such as `@input/shop/web/image`."""
     commit: str | None = None
     """The source commit; None for a worktree with changes."""
     owner: IndexOwner | None = None
     project: ProjectIdentity | None = field(default=None, compare=False)
-    """None without a repository URL and in older indexes. Not compared: recording it needs no publication."""
+    """The project that rendered the tree. None if its repository has no URL, and in older indexes."""
     kept: Mapping[str, str] = field(default_factory=dict)
-    """Like `files`, for the directories of removed Applications with delete hooks. Anyone may delete these files."""
+    """Like `files`, for the directories of removed Argo CD Applications that have delete hooks.
+
+    Argo CD reads these hooks from the branch while it deletes the Application, so nyl leaves the files there. Deleting
+    them afterwards does not count as a manual edit.
+    """
     last_applications: tuple[str, ...] = ()
-    """If the tree no longer has Applications, those that it had last. Argo CD may still be deleting them."""
+    """Once the last Applications are removed from the tree, their names. Argo CD may still be deleting them."""
     unconfirmed: tuple[str, ...] = ()
-    """The removed Applications whose deletion needed a confirmation, which may never have been given."""
+    """The removed Applications that Argo CD deletes only after a person confirms. It may still be waiting."""
     releases: Mapping[str, Any] = field(default_factory=dict, compare=False)
-    """The unvalidated records for reusing Releases, by address. Not compared: recording them needs no publication."""
+    """`<group>/<release>` -> the record with which a later run can skip rendering that Release. Not validated here."""
 
     @property
     def paths(self) -> set[str]:
@@ -113,7 +131,7 @@ def encode(index: Index) -> bytes:
 
 
 def decode(data: bytes, place: str = INDEX_PATH) -> Index:
-    """Decode an index. `place` is its name in errors.
+    """Decode an index. `place` describes the file in error messages.
 
     Raises NYL-TREE-INDEX for an unknown version or invalid content. A path outside the prefix is invalid, because it
     would allow unrelated files to be deleted.
@@ -168,12 +186,16 @@ def _owner(fields: "_Fields") -> IndexOwner:
 
 
 def same_tree(old: Index, new: Index) -> bool:
-    """Compare indexes, ignoring the source commit and whether state files were carried or read."""
+    """Compare indexes, ignoring the source commit and the difference that `comparable_inputs` removes."""
     return _comparable(old) == _comparable(new)
 
 
 def comparable_inputs(inputs: Mapping[str, str]) -> dict[str, str]:
-    """Normalize index inputs so that carried and published state files have the same keys."""
+    """Rename each `@carried/PATH` key to `@publication/PATH`.
+
+    One run copies `images.json` from the worktree, and the next, without a new build, reads the published copy. Both
+    have the same input.
+    """
     return {_normalize_key(key): digest for key, digest in inputs.items()}
 
 
@@ -232,6 +254,7 @@ class _Fields:
 
 
 def _is_file(path: str) -> bool:
+    """Check whether an index may list a path: it must stay under the prefix, and not be in `.git` or be the index."""
     if path == INDEX_PATH or "\\" in path or "\0" in path:
         return False
     return all(part not in ("", ".", "..") and part.lower() != ".git" for part in path.split("/"))

@@ -1,4 +1,14 @@
-"""The files of a rendered Release, and their unique, portable paths relative to the target's prefix."""
+"""Give each rendered Kubernetes object a unique file path that is valid on every file system.
+
+Paths are relative to the directory to which a DeploymentTarget (a "target") is published. For Release `web` of the
+ApplicationGroup `shop`, in the namespace `prod`:
+
+    shop/web/deployment.apps/prod/web.yaml                   `release_folder`, then `manifest_path`
+    _nyl/catalog/application.argoproj.io/argocd/web.yaml     `catalog_path`
+
+The "catalog" contains the generated Argo CD Applications and AppProjects. `RenderedRelease` describes one Release's
+files, and `object_keys` works backwards from paths to objects.
+"""
 
 import hashlib
 import io
@@ -23,11 +33,11 @@ _INCOMPLETE_ESCAPE = re.compile(r"%[0-9A-F]?\Z")
 _HASH_LENGTH = 16
 _File = TypeVar("_File")
 INDEX_PATH = "_nyl/index.json"
-"""The ownership index."""
+"""The list of the files that nyl owns."""
 CATALOG_FOLDER = "_nyl/catalog"
-"""The directory that the catalog Application syncs."""
+"""The catalog's directory, which one parent Application syncs."""
 NAMESPACES_FOLDER = "_nyl/namespaces"
-"""The directory of Namespaces with a `Dedicated` owner."""
+"""The directory of the shared Namespaces with a `Dedicated` owner, each of which has a separate Application."""
 PLACEHOLDER = ".gitkeep"
 """The only file of a Release without objects. Argo CD cannot sync an Application whose directory is missing."""
 _CRDS = "crd"
@@ -48,18 +58,18 @@ class RenderedRelease(Struct, frozen=True):
     scopes: Mapping[KindName, KindScope] = {}
     """Scopes declared by the Release's CustomResourceDefinitions."""
     open_kinds: Mapping[KindName, KindScope | None] = {}
-    """The scope used for each kind that is not in the built-in table."""
+    """The scope with which each kind outside `BUILT_IN_SCOPES` was rendered. None if no CRD declared it."""
     includes: Mapping[str, tuple[str, ...]] = {}
     """Each glob of `spec.include`, and the files that it matched."""
     sources: Mapping[str, str] = {}
     """Every file that was read: path in its repository -> hex SHA-256."""
     folders: frozenset[str] = frozenset()
-    """Directories whose listing affects the result."""
+    """Source directories, such as a local chart's, in which adding or removing a file can change the result."""
     artifacts: Mapping[str, str] = {}
-    """Remote artifact key -> hex SHA-256."""
+    """Every download, such as a chart: a key like `@chart/...` -> hex SHA-256."""
     warnings: tuple[Diagnostic, ...] = ()
     links: Mapping[str, str] = {}
-    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
+    """The destination of each symlink that was followed, and '' for each path that was looked up and not found."""
     tools: tuple[str, ...] = ()
     """The programs whose versions affect the result."""
 
@@ -95,7 +105,11 @@ class ObjectKey(Struct, frozen=True):
 
 
 def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey]:
-    """Identify a target's objects, given each one's `manifest_path` and its Application's destination namespace."""
+    """Identify the object in each of a target's files. The caller chooses the keys of `paths`, which the result keeps.
+
+    Each value has the file's `manifest_path`, and the destination namespace of the Application that syncs the file.
+    """
+    # A CRD is named `<plural>.<group>`, as in `crd/widgets.example.com.yaml`.
     crds = (path.removeprefix(f"{_CRDS}/") for path, _ in paths.values() if path.startswith(f"{_CRDS}/"))
     defined_groups = {name.removesuffix(".yaml").partition(".")[2] for name in crds}
     keys = {}
@@ -106,7 +120,8 @@ def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey
             case [kind, namespace, name]:
                 keys[file] = ObjectKey(kind, namespace, name)
             case [kind, name]:
-                # With the kind's definition, rendering has set the namespace of every object that needs one.
+                # If the target has the kind's CRD, nyl has given every namespaced object a namespace, so this one is
+                # cluster-scoped. Otherwise the scope is unknown, and the destination namespace is assumed.
                 is_cluster_scoped = kind.partition(".")[2] in defined_groups
                 keys[file] = ObjectKey(kind, "" if is_cluster_scoped else destination, name)
     return keys
@@ -130,7 +145,10 @@ def dedicated_folder(namespace: str) -> str:
 
 @lru_cache(maxsize=8192)
 def encode_segment(name: str, suffix: str = "") -> str:
-    """Encode a name and suffix as a unique segment of up to 255 bytes. Raises ValueError if empty or not Unicode."""
+    """Percent-encode a name as a unique file name: `system:web` and `.yaml` become `system%3Aweb.yaml`.
+
+    A result over `LIMIT` is shortened, and gets a hash. Raises ValueError if the name is empty or not valid Unicode.
+    """
     if not name:
         raise ValueError("a path segment cannot be empty")
     stem = _UNSAFE.sub(_escape, name)

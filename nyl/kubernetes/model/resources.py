@@ -1,4 +1,9 @@
-"""Data types for validated `k8s.gitops.nyl/v1` resources."""
+"""Data types for validated `k8s.gitops.nyl/v1` resources.
+
+A DeploymentTarget (a "target") selects ApplicationGroups by label, and each group has a directory of Releases. nyl
+renders these Releases for the target's Cluster, and publishes the resulting "tree" of files to a directory of a Git
+branch. The tree also has an Argo CD Application for each Release, and a "catalog" Application that syncs those.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -65,7 +70,7 @@ class Cluster(Struct, frozen=True):
     api_versions: tuple[str, ...]
     values: Mapping[str, Any]
     context: str | None
-    """The kubeconfig context of direct commands; never visible to templates."""
+    """The kubeconfig context for commands that contact the cluster, such as `nyl apply`. Templates cannot read it."""
     document: Mapping[str, Any]
     """The `cluster` template variable: the resource without `spec.live`."""
     location: Location
@@ -79,7 +84,7 @@ class Publication(Struct, frozen=True):
     revision: str
     """The branch, without refs/heads/."""
     prefix: str
-    """Has no leading or trailing slash; '' is the branch root."""
+    """The tree's directory, without a leading or trailing slash; '' is the branch root."""
 
 
 class DeploymentTarget(Struct, frozen=True):
@@ -96,14 +101,14 @@ class DeploymentTarget(Struct, frozen=True):
     """The raw `spec.catalogApplication`. Defaults come from the ArgoCDInstance."""
     argocd: str | None
     release_inputs: Mapping[str, Mapping[str, Mapping[str, Any]]]
-    """`<group>/<release>` -> input name -> raw binding."""
+    """`<group>/<release>` -> input name -> the source of its value as written, such as `{"value": 3}`."""
     document: Mapping[str, Any]
     """The `target` template variable: the resource without `spec.releaseInputs`."""
     location: Location
     is_template: bool = False
-    """Whether previews copy it. Only the copies are published."""
+    """Whether each preview environment gets a copy of this target. Only the copies are published."""
     copy_of: str | None = None
-    """The declared target, if this is a preview's copy."""
+    """In a preview's copy, the name of the target that was copied."""
 
 
 class ArgoCDInstance(Struct, frozen=True):
@@ -151,7 +156,7 @@ class GroupSource(Struct, frozen=True):
 
     @property
     def is_remote(self) -> bool:
-        """Whether the source is a locked commit."""
+        """Whether the Releases are read from a pinned commit."""
         return self.commit is not None
 
 
@@ -183,7 +188,7 @@ class ProjectTemplate(Struct, frozen=True):
 
 
 class ReleaseCustomization(Struct, frozen=True):
-    """The fields that `argocd.applicationOverride` may set, as dotted globs. Denied paths take precedence."""
+    """The fields of its Application that a Release may override, as dotted globs. Denied paths take precedence."""
 
     allowed_paths: tuple[str, ...] = ()
     denied_paths: tuple[str, ...] = ()
@@ -218,7 +223,10 @@ class ApplicationGroup(Struct, frozen=True):
 
     @property
     def marks_large_objects(self) -> bool:
-        """Whether objects that are too large for client-side apply need their own `ServerSideApply` option."""
+        """Whether nyl annotates very large objects with `ServerSideApply=true`.
+
+        It does so if the group's Applications use client-side apply, which fails for objects over about 250 KB.
+        """
         options = self.sync_policy.get("syncOptions") or ()
         is_client_side = "ServerSideApply=true" not in options and "Replace=true" not in options
         return self.sync_defaults is SyncDefaults.ARGOCD and is_client_side
@@ -247,13 +255,13 @@ class InputDeclaration(Struct, frozen=True):
 
 
 class ReleaseDocument(Struct, frozen=True):
-    """The literal part of a Release, which is known before anything is rendered."""
+    """The fields of a Release that are not templated, and so are known before rendering."""
 
     name: str
     namespace: str | None
     inputs: Mapping[str, InputDeclaration]
     location: Location
-    """The line on which the document starts; its file is the entry file."""
+    """The file and line on which the Release's YAML document starts."""
     index: int
     """Zero-based position of the document in its file."""
     document: Mapping[str, Any] = {}

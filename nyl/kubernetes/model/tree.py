@@ -1,6 +1,19 @@
-"""Rendered trees, and the file changes and conflicts that arise when one is updated.
+"""Compare the files that nyl has rendered with the directory to which it will write them.
 
-Files outside the index are never modified. Only nyl may modify indexed files.
+nyl renders a DeploymentTarget (a "target") into a "tree" of files, and writes it to a directory, the target's "prefix".
+An index in that directory lists the files that nyl "owns", with their digests. `tree_changes` compares all three:
+
+    rendered    in the index    in the directory    result
+    yes         no              no                  added
+    yes         yes             as indexed          changed, if the rendered content differs
+    no          yes             as indexed          removed
+    any         yes             not as indexed      a `ManualEdit`: only nyl may modify its files
+    yes         no              yes                 a `PathConflict`: nyl never modifies the files of others
+
+Besides manifests, the directory can have "state files", such as `state/images.json`, from which Releases read input
+values. They are unrelated to nyl's state. A state file is "carried" if nyl copies it there from the working tree.
+
+`path_collisions` checks a tree before the comparison, and `recover_owned_files` handles an interrupted write.
 """
 
 import unicodedata
@@ -30,7 +43,7 @@ class FileFacts(Struct, frozen=True):
     sha1_blob: str
     """The blob ID in a SHA-1 Git repository."""
     identity: ObjectIdentity | None = None
-    """None for a state file or a placeholder."""
+    """The Kubernetes object in the file. None for a state file or a `.gitkeep`."""
     origin: str = ""
     """The source `file:line`, for errors."""
 
@@ -51,30 +64,31 @@ class CarriedFile(Struct, frozen=True):
 
 @dataclass(frozen=True)
 class RenderedTree:
-    """The desired contents of a target's prefix, without the ownership index."""
+    """The desired contents of a target's prefix, without the index."""
 
     target: DeploymentTarget
     cluster: Cluster
     files: Mapping[str, FileFacts]
-    """Workload, catalog, namespace and carried state files, by path relative to the prefix."""
+    """The manifests and carried state files, by path relative to the prefix."""
     contents: TreeContents
     inputs: Mapping[str, str]
-    """The `inputs` of the index: repository-relative path or `@...` key -> hex digest."""
+    """The hex digest of each source file and other input, for the index."""
     commit: str | None
     """The source commit; None for a working tree with changes."""
     releases: int
+    """The number of Releases."""
     read_state: frozenset[str] = frozenset()
-    """State files that are read but not carried. They are kept, but no longer owned."""
+    """State files that Releases read, but that are not carried. An update keeps them, but drops them from the index."""
     suspended_state: frozenset[str] = frozenset()
-    """Carried state files of disabled groups. Their content and ownership are preserved."""
+    """Carried state files of disabled ApplicationGroups. An update keeps them, and they stay in the index."""
     warnings: tuple[Diagnostic, ...] = ()
     project: ProjectIdentity | None = None
     unreadable: Callable[[], Iterable[Unreadable]] = field(default=tuple, compare=False)
-    """Lists the declarations that could not be read. Only needed before files are removed."""
+    """Lists the source declarations that could not be read, so that their manifests are not removed by mistake."""
     missing_sources: tuple[NylError, ...] = ()
     """Errors for groups without a source directory. Such a tree can be compared, but not written."""
     records: Callable[[], Mapping[str, Any]] = field(default=dict, compare=False)
-    """Returns the `releases` of the index."""
+    """Returns the records for the index with which a later run can skip rendering unchanged Releases."""
 
 
 class _Entry(Struct, frozen=True):
@@ -121,15 +135,15 @@ class DesiredFiles(Struct, frozen=True):
     files: Mapping[str, str]
     """Path -> hex SHA-256."""
     adopted: Collection[str] = frozenset()
-    """Carried state files, which may overwrite unowned files."""
+    """Carried state files. As an exception, these may overwrite a file that nyl does not own."""
     read_state: frozenset[str] = frozenset()
-    """Files that are kept, but no longer owned."""
+    """Files that are not removed, but are dropped from the index."""
     suspended: frozenset[str] = frozenset()
-    """Files whose content and ownership are preserved."""
+    """Files that are not removed, and stay in the index."""
 
 
 class ExistingFiles(Struct, frozen=True):
-    """The existing files under the prefix, without the indexes."""
+    """The existing files under the prefix, without the index."""
 
     paths: Collection[str]
     digests: Mapping[str, str]
@@ -199,18 +213,20 @@ def fold_path(path: str) -> str:
 def recover_owned_files(
     owned: Mapping[str, str], pending: Mapping[str, str], digests: Mapping[str, str]
 ) -> dict[str, str]:
-    """Return the owned files after an interrupted update from `owned` to `pending`.
+    """Return the owned files after a write was interrupted between the old index, `owned`, and the new one, `pending`.
 
-    A file that matches either index counts as unmodified. Other files keep their expected digest.
+    `digests` has the files that exist now. A file that matches either index counts as unmodified.
     """
     recovered: dict[str, str] = {}
     for path in owned.keys() | pending.keys():
         accepted = {index[path] for index in (owned, pending) if path in index}
         digest = digests.get(path)
+        # A file in only one index may be missing because the write had already removed it, or not yet added it.
         must_exist = path in owned and path in pending
         if digest in accepted:
             recovered[path] = str(digest)
         elif digest is not None or must_exist:
+            # Keep the indexed digest, so that `edits_of` reports the file.
             recovered[path] = owned.get(path) or pending[path]
     return recovered
 
@@ -250,7 +266,7 @@ def _parent_directories(path: str) -> Iterator[str]:
 
 
 class _CollisionFinder:
-    """Indexes entries by exact parent and folded name, so that colliding directories are reported only once."""
+    """Compares each name only with its siblings. For `a/x` and `A/x`, it reports the directories but not the files."""
 
     def __init__(self) -> None:
         self.problems: list[NylError] = []

@@ -1,4 +1,15 @@
-"""Read a tree's Applications and their objects as Argo CD sees them, and build the commands that act on them."""
+"""Read rendered manifests as Argo CD sees them, to predict what it will sync and delete.
+
+A "tree" is the set of files rendered for one DeploymentTarget, and its "prefix" is its directory on a Git branch:
+
+    _nyl/catalog/application.argoproj.io/argocd/web.yaml     an Application, which syncs `shop/web`
+    shop/web/deployment.apps/shop/web.yaml                   one of that Application's objects
+
+The "catalog" Application syncs `_nyl/catalog`, and so manages the other Applications, its "children".
+
+Start with `TreeFiles.rendered` or `TreeFiles.published`. The `*_command` functions build `kubectl` commands that
+messages suggest to the user.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
@@ -19,7 +30,7 @@ from nyl.kubernetes.publication.branch import PublishedFolder
 APPLICATIONS_DIRECTORY = f"{CATALOG_FOLDER}/application.argoproj.io/"
 _PROJECTS_DIRECTORY = f"{CATALOG_FOLDER}/appproject.argoproj.io/"
 BOOTSTRAP_COMMAND = "kubectl apply --server-side --force-conflicts --field-manager argocd-controller -f"
-"""Argo CD cannot remove a field that another field manager also owns."""
+"""Applies a catalog Application manually, under Argo CD's field manager. Argo CD cannot remove another's fields."""
 ReadFiles = Callable[[Collection[str]], Mapping[str, bytes]]
 
 
@@ -77,7 +88,10 @@ class TreeObject(Struct, frozen=True):
 
 
 class TreeFiles(Struct, frozen=True, dict=True):
-    """A rendered or published tree, read on demand. Invalid files are skipped, and reported as NYL-TREE-EDITED."""
+    """A rendered or published tree, read on demand.
+
+    Invalid files are skipped here. They were edited manually, which the check of an update reports as NYL-TREE-EDITED.
+    """
 
     paths: Collection[str]
     read: ReadFiles
@@ -93,7 +107,7 @@ class TreeFiles(Struct, frozen=True, dict=True):
 
     @classmethod
     def published(cls, published: PublishedFolder) -> "TreeFiles":
-        """Return the files that a published tree's index lists. Raises NYL-TREE-INDEX."""
+        """Return the files that nyl owns in a published tree, as listed in its index. Raises NYL-TREE-INDEX."""
         return cls(published.index.files.keys() if published.index else (), published.read_many, published.place.prefix)
 
     @cached_property
@@ -109,7 +123,7 @@ class TreeFiles(Struct, frozen=True, dict=True):
 
     @cached_property
     def contents(self) -> Mapping[TreeApplication, Mapping[str, str]]:
-        """The files of each Application, by their path in its directory. That path identifies the object."""
+        """For each Application, its files: path in its directory, which identifies the object -> path in the tree."""
         contents: dict[TreeApplication, dict[str, str]] = {each: {} for each in self.applications.values()}
         for path in sorted(self.paths):
             if application := self.owner(path):
@@ -155,7 +169,7 @@ class TreeFiles(Struct, frozen=True, dict=True):
         return None
 
     def manifests(self, paths: Iterable[str], containing: tuple[bytes, ...] = (b"",)) -> dict[str, Manifest]:
-        """Parse files. Large trees are searched quickly by naming words, one of which a file must contain."""
+        """Parse the files that contain any of the strings in `containing`. Skipping the rest speeds up large trees."""
         manifests: dict[str, Manifest] = {}
         for path, content in self.read(list(paths)).items():
             if any(word in content for word in containing):
@@ -170,9 +184,13 @@ class TreeFiles(Struct, frozen=True, dict=True):
         return [manifest for manifest in manifests.values() if _is_delete_hook(manifest)]
 
     def needing_confirmation(self, application: TreeApplication) -> list[Manifest]:
-        """Return the objects for which Argo CD deletes nothing in an Application until a person confirms."""
+        """Return the objects with `Prune=confirm` or `Delete=confirm` that would be deleted with an Application.
+
+        If there are any, Argo CD deletes none of the Application's objects until a person confirms.
+        """
         if not application.cascades:
             return []
+        # Objects inherit the Application's options, and then need not contain the option themselves.
         is_inherited = any(option.endswith("=confirm") for option in application.options)
         required_text = b"" if is_inherited else b"=confirm"
         return [
@@ -236,7 +254,8 @@ def confirming_command(namespace: str, name: str) -> str:
 def orphaning_command(namespace: str, name: str) -> str:
     """Return the command that ends an Application's deletion and keeps its objects.
 
-    It must not also delete the Application: by then, the catalog may have restored it with its finalizer.
+    The command only removes the finalizers. A `kubectl delete` after that could destroy the objects, because the
+    catalog may already have recreated the Application with its finalizer.
     """
     return f"kubectl -n {namespace} patch application {name} --type merge -p 'metadata: {{finalizers: null}}'"
 

@@ -1,4 +1,12 @@
-"""Read the files under a target's prefix on a publication branch, and push changes to them with compare-and-swap."""
+"""Read and update rendered manifests on a Git branch, without checking it out.
+
+A DeploymentTarget (a "target") publishes its "tree" of files to one directory of a branch, its "prefix": for example,
+`staging` on `deploy/staging`. An index file in that directory lists the files that nyl owns.
+
+1. `read_head` fetches the branch and returns the directory as a `PublishedFolder`. `cached_head` works offline.
+2. The caller compares that directory with a newly rendered tree.
+3. `push_tree_changes` commits the differences, and pushes them only if the branch is still at the commit that was read.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
@@ -43,10 +51,11 @@ class BranchPlace(Struct, frozen=True):
         return self.ref.removeprefix("refs/heads/")
 
     def fetch_head(self) -> str | None:
-        """Fetch the branch's commit. A branch that the user tracks needs its new history too, for `git pull`."""
+        """Fetch the branch and return its commit, or None if it does not exist."""
         refs = self.refs
         if isinstance(refs, Remote) and refs.repository.is_shallow:
             tracking = refs.tracking_ref(self.ref)
+            # The user has fetched this branch too, and their `git pull` needs all new commits, not only the last.
             if tracking is not None and refs.repository.resolve(tracking) is not None:
                 return refs.fetch(self.ref).get(self.ref)
         return refs.fetch_depth(1, self.ref).get(self.ref)
@@ -105,7 +114,7 @@ class PublishedFolder:
         return {path: contents[oid] for path, oid in oids.items()}
 
     def digests(self, paths: Collection[str], expected: Mapping[str, FileFacts]) -> dict[str, str]:
-        """Return the digests of existing paths. Files with the expected blob ID are not read."""
+        """Return the SHA-256 of each path that exists. A file whose blob ID is in `expected` need not be read."""
         digests: dict[str, str] = {}
         unknown: dict[str, str] = {}
         for path in paths:
@@ -137,7 +146,7 @@ class PublishedFolder:
                 yield PublishedFolder(replace(self.place, prefix=prefix), self._reader, self.commit)
 
     def read_above(self, folder: str, name: str) -> bytes | None:
-        """Read a file in a directory relative to the branch root, or return None if it is missing."""
+        """Read `folder/name` from the branch root instead of the prefix, or return None if it is missing."""
         path = f"{folder}/{name}" if folder else name
         oid = self._reader.resolve(f"{self.commit}:{path}", "") if self.commit else None
         return self._reader.read(oid) if oid else None
@@ -193,7 +202,7 @@ def read_head(place: BranchPlace, reader: ObjectReader) -> PublishedFolder:
 
 
 def cached_head(place: BranchPlace, reader: ObjectReader) -> PublishedFolder:
-    """Return the head that nyl or Git last fetched, without contacting the remote."""
+    """Like `read_head`, but without contacting the remote: use the commit that nyl or the user last fetched."""
     if not isinstance(place.refs, Remote):
         return read_head(place, reader)
     tracking = place.refs.tracking_ref(place.ref)
@@ -205,7 +214,7 @@ def cached_head(place: BranchPlace, reader: ObjectReader) -> PublishedFolder:
 
 
 def remember_head(place: BranchPlace, commit: str) -> None:
-    """Record a published commit for offline use."""
+    """Record a published commit for `cached_head`."""
     if isinstance(place.refs, Remote):
         place.refs.repository.git("update-ref", place.refs.kept_ref(place.ref), commit)
 
@@ -219,9 +228,10 @@ def push_tree_changes(
 ) -> str:
     """Commit and push changes under the prefix, and return the commit. A value of None removes the file.
 
-    `go_on` decides whether to retry a push that failed. Raises NYL-PUBLISH-OUTPACED if the branch moved,
-    NYL-PUSH-REFUSED, NYL-REMOTE-UNAVAILABLE, and NYL-PUBLISH-UNKNOWN, the only case in which the push may have
-    succeeded.
+    `go_on` is called before a failed push is retried, and returns False to give up, as after a cancellation.
+
+    Raises NYL-PUBLISH-OUTPACED if the branch moved, NYL-PUSH-REFUSED or NYL-REMOTE-UNAVAILABLE. In these cases the
+    commit was not published. Raises NYL-PUBLISH-UNKNOWN if it may have been.
     """
     place = published.place
     folder = f"{place.prefix}/" if place.prefix else ""
@@ -272,7 +282,7 @@ def _push(refs: RefStore, update: RefUpdate, go_on: Callable[[], bool]) -> PushR
         if attempt > 1 and not go_on():  # The run may have been cancelled during the pause.
             break
         result = refs.push([update], go_on)
-        # After a lost response, the caller must find out whether an earlier try succeeded.
+        # If `push` itself had to retry, its first try may have succeeded. The caller checks that, so stop here.
         is_rejected = result.statuses[update.ref] is RefStatus.REFUSED and result.tries == 1
         if not is_rejected or explain_push_failure(result):
             break

@@ -1,7 +1,12 @@
-"""Read the targets that share a cluster or an Argo CD with another target, called its neighbours.
+"""Find out what the other DeploymentTargets ("targets") of a cluster deploy.
 
-A neighbour's published tree has the objects that it deploys now, and its declarations have those that it will deploy.
-Both are read on demand, and an error in either one leaves that part unknown instead of stopping the other target.
+If `staging` and `prod` share a cluster or an Argo CD, they are "neighbours". Before `staging` is published,
+`find_neighbours` yields a `Neighbour` for `prod`, with two views of it:
+
+* `files` is its published "tree" of manifests: the objects that it deploys now.
+* `declared` renders it from the current source: the objects that it will deploy.
+
+Both are read on demand. An error leaves that view empty, so that a broken `prod` does not stop `staging`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -50,7 +55,7 @@ class DeclaredObject(Struct, frozen=True):
 
 @dataclass(frozen=True)
 class DeclaredTarget:
-    """A target in one version of the source. Reading its attributes raises no error."""
+    """A target as the source declares it. Parts that cannot be read or rendered are left out instead of raising."""
 
     target: EffectiveTarget
     open_session: Callable[[], RenderSession]
@@ -78,7 +83,7 @@ class DeclaredTarget:
 
     @cached_property
     def application_names(self) -> frozenset[str]:
-        """The Applications of the Releases and the catalog."""
+        """The `namespace/name` of every Application, including the parent ("catalog") that syncs the others."""
         catalog = catalog_name(self.target.target, self.target.argocd)
         catalogs = [f"{self.target.argocd.namespace}/{catalog}"] if catalog else []
         return frozenset((*self.applications.values(), *catalogs))
@@ -120,6 +125,7 @@ class DeclaredTarget:
         if self.plan is None:
             return {}
         try:
+            # `UNKNOWN` leaves the values from units and promotions unresolved.
             inputs = self.plan.inputs(lambda: self.open_publication(self.target.target.publication), UNKNOWN)
         except NylError:
             inputs = ResolvedInputs({}, {})
@@ -127,6 +133,7 @@ class DeclaredTarget:
         jobs = {address: job for address, job in jobs.items() if _are_inputs_known(self.releases[address], inputs)}
         with suppress(NylError):
             return CompiledReleases(self.plan.session, jobs).releases
+        # One broken Release fails the whole batch, so render them separately to get the others.
         results: dict[ReleaseAddress, RenderedRelease | NylError] = {}
         for address, job in jobs.items():
             try:
@@ -151,9 +158,9 @@ class Neighbour:
     shares_cluster: bool
     shares_argocd: bool
     cluster_assumption: SharedContext | None
-    """The context, if it is the only reason for `shares_cluster`."""
+    """Set if `shares_cluster` is only assumed, because two Clusters have the same kubeconfig context name."""
     argocd_assumption: SharedContext | None
-    """The context, if it is the only reason for `shares_argocd`."""
+    """The same for `shares_argocd`."""
 
     @property
     def name(self) -> str:
@@ -172,7 +179,10 @@ class Neighbour:
 
     @cached_property
     def is_ahead(self) -> bool:
-        """Whether the tree was published from this source or a later one, which makes the declarations obsolete."""
+        """Whether the neighbour was published from the current source commit or a later one, as during a rollback.
+
+        `declared` is then no newer than `files`, so it does not show what the neighbour will deploy next.
+        """
         session = self.declared.open_session()
         published = self._published.source_commit
         if session.commit is None or published is None:
@@ -204,7 +214,10 @@ def find_neighbours(
     open_session: Callable[[], RenderSession],
     open_publication: OpenPublication,
 ) -> Iterator[Neighbour]:
-    """Yield a target's neighbours among the `declarations` of a session, without reading or rendering anything."""
+    """Yield the neighbours of the target `name`, without reading or rendering them.
+
+    `route` has that target's cluster and the cluster of its Argo CD.
+    """
     for other, other_route in routed_targets(declarations):
         shares_cluster = route.shares_cluster(other_route)
         shares_argocd = route.shares_argocd(other_route)
@@ -215,7 +228,7 @@ def find_neighbours(
 
 
 def was_for_another_cluster(index: Index, cluster: Cluster, declarations: Declarations) -> bool:
-    """Check whether a tree was published before its target moved to `cluster`."""
+    """Check whether the tree with this index was published before its target moved to `cluster`."""
     former = declarations.clusters.get(index.cluster)
     return former is not None and not is_same_cluster(former, cluster)
 

@@ -1,10 +1,20 @@
-"""Keep one owner for each Application and object among the targets of a cluster.
+"""Stop two DeploymentTargets ("targets") from deploying the same Argo CD Application or Kubernetes object.
 
-The target that published an object first keeps it, and another target cannot add it. If the first target no longer
-declares the object, it is moving. Namespaces may be shared, but not deleted while another target uses them.
+Each target publishes a "tree" of manifests to Git. Targets that share a cluster or an Argo CD are "neighbours". Suppose
+that `staging` is about to publish the Deployment `shop/web`. The result depends on its neighbour `prod`:
 
-Two Clusters with the same kubeconfig context may still be different clusters. If their targets already deploy the same
-Application or object, further additions are therefore warnings. Deletions remain errors, because they cannot be undone.
+* `prod` declares it, but has not published it. This is a warning: the first target to publish an object keeps it.
+* `prod` has published it and still declares it. This is an error, or a warning if `staging` has published it before.
+* `prod` has published it but no longer declares it. The object is moving, and nyl warns if Argo CD may delete it.
+
+Targets may share a Namespace, but one must not delete it while another has objects in it.
+
+The entry points are `checked_update` before a publication, `teardown_errors` before a teardown, `declared_conflicts`
+for `nyl validate`, and `departure_warnings` for a diff.
+
+Sometimes nyl only assumes that two Clusters are the same, because their kubeconfig contexts have the same name. Every
+message then explains this "assumption". If both targets already deploy the same Application or object, the assumption
+is doubtful, so further additions are only warnings. Deletions remain errors, because they cannot be undone.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -39,14 +49,14 @@ _KEEP_VOLUMES = (
 
 
 class _Conflict(Enum):
-    """How far a second definition has got."""
+    """Which of two targets has published an Application or object that both define."""
 
     DECLARED = auto()
-    """This update publishes the first of two definitions, which blocks the neighbour."""
+    """Neither has. This update publishes it first, which blocks the neighbour's next publication."""
     ADDED = auto()
-    """This update would publish the second definition."""
+    """The neighbour has, and this update would publish it too."""
     LIVE = auto()
-    """Both are published. Separating them safely takes more publications, so those must remain possible."""
+    """Both have. Separating them safely takes more publications, so this cannot be an error."""
 
     @property
     def severity(self) -> Severity:
@@ -54,9 +64,10 @@ class _Conflict(Enum):
 
 
 class CheckedUpdate(Struct, frozen=True):
-    """An update whose `check` also raises its conflicts with other targets, and all its warnings."""
+    """A planned update, and all warnings about it."""
 
     update: TreeUpdate
+    """Its `losses` include the conflicts with neighbours, so `update.check()` raises those too."""
     warnings: Sequence[Diagnostic]
 
 
@@ -75,6 +86,7 @@ def checked_update(
     changes_cluster = published.index is not None and was_for_another_cluster(
         published.index, tree.cluster, declarations
     )
+    # A target that moves to this cluster has not deployed anything here yet, so all its objects count as added.
     is_new_in_cluster = changes_cluster or _changes_destination(old, new)
     comparison = _Comparison(tree, NO_FILES if is_new_in_cluster else old, new, neighbours)
     conflicts = list(comparison.diagnostics())
@@ -92,7 +104,7 @@ def checked_update(
 
 
 def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
-    """Warn about unprotected objects that leave a tree for a neighbour's."""
+    """Warn about objects that move from this target to a neighbour, if Argo CD may delete them on the way."""
     leaving = {key: found for key, found in old.objects.items() if key not in new.objects}
     staying_namespaces = {key for key in new.objects if key.defined_namespace}
     for neighbour in (each for each in neighbours if each.shares_cluster):
@@ -106,11 +118,13 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
 
 
 class _Comparison(Struct, frozen=True):
-    """Compares a target's update with its neighbours. `old` is the tree that it deploys to this cluster now."""
+    """Compares a target's update with its neighbours."""
 
     tree: RenderedTree
     old: TreeFiles
+    """The tree that the target deploys to this cluster now."""
     new: TreeFiles
+    """`tree`, grouped into Applications and their objects."""
     neighbours: Sequence[Neighbour]
 
     def diagnostics(self) -> Iterator[Diagnostic]:
@@ -136,7 +150,8 @@ class _Comparison(Struct, frozen=True):
         return _with_assumption(conflicts, assumption)
 
     def _already_overlaps(self, neighbour: Neighbour) -> bool:
-        """Check whether both targets have published an Application or object that is not just moving."""
+        """Check whether both targets have published the same Application or object, and both will keep it."""
+        # The same file path means the same Application, because the path consists of its namespace and name.
         for file, application in neighbour.files.applications.items():
             if file in self.old.paths and file in self.new.paths and _keeps_application(neighbour, application):
                 return True
@@ -192,6 +207,7 @@ class _Comparison(Struct, frozen=True):
         )
 
     def _shared_objects(self, neighbour: Neighbour) -> Iterator[Diagnostic]:
+        """Yield one diagnostic per Application and type of conflict, listing the objects that the neighbour has too."""
         conflicts: dict[tuple[TreeApplication, _Conflict], dict[ObjectKey, FileFacts]] = {}
         for key in self._exclusive_objects():
             if conflict := self._conflict(neighbour, key):
@@ -214,7 +230,7 @@ class _Comparison(Struct, frozen=True):
                 "Retain` in the group, in both targets; when Argo CD has synced that change, "
                 + _separation_fix(objects, name, namespace, "its ApplicationGroup")
             )
-        # Another namespace would also move the objects that the Application has deployed.
+        # The Application is already deployed, so do not suggest another namespace: that would move its other objects.
         if application.file in self.old.paths:
             return _exclusion_fix("each of these objects", name)
         return _separation_fix(objects, name, namespace, "its ApplicationGroup", _KEEP_VOLUMES)
@@ -232,12 +248,13 @@ class _Comparison(Struct, frozen=True):
 
 
 def declared_conflicts(targets: Sequence[tuple[DeclaredTarget, ClusterRoute]]) -> Iterator[Diagnostic]:
-    """Yield NYL-OBJECT-TAKEN for the objects that two targets of a cluster render. Other targets are not rendered."""
+    """Yield NYL-OBJECT-TAKEN for objects that two targets render. Only targets that share a cluster are rendered."""
     for (first, first_route), (second, second_route) in combinations(targets, 2):
         if not first_route.shares_cluster(second_route):
             continue
         conflicts = _declared_by_both(first, second)
-        # Whether the targets already overlap is in their published trees, which may not have been fetched.
+        # An assumed cluster always causes just a warning here. Only the published trees would show whether the targets
+        # already overlap, and those may not have been fetched.
         if assumption := second_route.cluster_assumption(first_route):
             conflicts = map(assumption.explain, _first_as_warning(conflicts))
         yield from conflicts
@@ -273,7 +290,7 @@ def teardown_errors(files: TreeFiles, neighbours: Sequence[Neighbour]) -> Iterat
 
 
 def _deleted_namespaces(files: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
-    # A teardown finishes only after every confirmation, including that of a shared Namespace.
+    # Include Namespaces that Argo CD deletes only after a person confirms: the teardown cannot finish without that.
     return [error.diagnostic for error in namespace_errors(files, NO_FILES, users, is_confirmed=True)]
 
 
@@ -311,7 +328,7 @@ def _with_assumption(diagnostics: Iterable[Diagnostic], assumption: SharedContex
 
 
 def _first_as_warning(conflicts: Iterable[Diagnostic]) -> Iterator[Diagnostic]:
-    """Keep one example, because every Release conflicts if the clusters are different."""
+    """Keep one conflict as a warning. If the clusters are in fact different, every Release would be reported."""
     return (replace(first, severity=Severity.WARNING) for first in islice(conflicts, 1))
 
 
@@ -325,6 +342,7 @@ def _check_with_namespace_users(
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
     if not diagnostics or assumption is None:
         return diagnostics
+    # Check again without the neighbours whose cluster is only assumed. Results that disappear depend on the assumption.
     certain_neighbours = [neighbour for neighbour in neighbours if not neighbour.cluster_assumption]
     certain = check(partial(_namespace_users, certain_neighbours, ignored))
     return [each if each in certain else assumption.explain(each) for each in diagnostics]
@@ -346,16 +364,18 @@ def _namespace_users(neighbours: Iterable[Neighbour], ignored: Collection[Object
 
 
 def _keeps_application(neighbour: Neighbour, application: TreeApplication) -> bool:
-    """Check whether a published Application stays. If that is unknown, one that is prepared for a move does not."""
+    """Predict whether the neighbour's next publication will still have one of its published Applications."""
     if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
     if neighbour.declared.plan is None:
+        # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`,
+        # which turns `cascades` off. Any other Application is assumed to stay.
         return application.cascades or application.is_catalog
     return str(application) in neighbour.declared.application_names
 
 
 def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
-    """Check whether a published object stays. If that is unknown, one that is prepared for a move does not."""
+    """Predict whether the neighbour's next publication will still have one of its published objects."""
     if neighbour.is_ahead or key in neighbour.declared.objects:
         return True
     found = neighbour.files.objects[key]
@@ -364,6 +384,8 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     is_unknown = neighbour.declared.plan is None or _unrendered_application(neighbour, application) is not None
     if not is_unknown:
         return False
+    # The Release cannot be rendered, so guess. Before a move, users protect an object, for example with `Prune=false`.
+    # An object that Argo CD would delete (`is_lost`) is therefore assumed to stay.
     manifest = neighbour.files.manifests([found.path]).get(found.path)
     return manifest is not None and is_lost(manifest, application, successor)
 
@@ -375,6 +397,7 @@ def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeA
     declared = neighbour.declared
     if key in declared.objects:
         return declared.applications.get(declared.objects[key].release.address)
+    # A matching Release that cannot be rendered is assumed to take the object, unless it is already published.
     name = _unrendered_application(neighbour, application)
     is_published = any(str(child) == name for child in neighbour.files.children)
     return None if is_published else name
@@ -403,6 +426,7 @@ def _warn_about_moves(
     moved: dict[TreeApplication, dict[str, str]] = {}
     for key, found in files.objects.items():
         new_owner = new_owners.get(key)
+        # A Namespace that leaves the tree is reported together with the moving objects that it contains.
         if key.defined_namespace in owner_by_namespace and key not in staying_namespaces:
             new_owner = owner_by_namespace[key.defined_namespace or ""]
         if new_owner is not None:
@@ -412,6 +436,7 @@ def _warn_about_moves(
 
 
 def _is_exclusive(key: ObjectKey, facts: FileFacts) -> bool:
+    """Check whether only one target may deploy an object. Namespaces and hooks with `generateName` can be shared."""
     return key.defined_namespace is None and facts.identity is not None and not facts.identity.is_generated
 
 

@@ -1,6 +1,13 @@
-"""Publish or remove a tree, provided that the branch has not moved.
+"""Publish a DeploymentTarget's rendered files (its "tree") to a directory of a Git branch (its "prefix").
 
-A publication is one commit. A removal deletes the child Applications first, then all indexed files that are unmodified.
+The tree has an index of the files that nyl owns, an Argo CD Application for each Release, and a "catalog" Application
+that syncs those "children". A publication is one commit: `published_update` compares the tree with the branch,
+`update_warnings` predicts problems, and `publish` pushes.
+
+A teardown removes, or "withdraws", the tree with two calls of `withdraw`. The first removes the child Applications
+(`withdrawal_of_applications`), so that Argo CD deletes them. The second removes the rest (`withdrawal_of_tree`).
+
+Each push fails if the branch has moved since it was read.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -44,12 +51,12 @@ _RESERVED = (".git", ".github")
 
 @dataclass(frozen=True, order=True)
 class ChildApplication:
-    """A catalog Application that deploys part of the tree."""
+    """An Application that the catalog syncs, and that deploys part of the tree."""
 
     namespace: str
     name: str
     path: str
-    """Relative to the prefix."""
+    """The file that defines the Application, relative to the prefix."""
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.name}"
@@ -86,7 +93,10 @@ def update_warnings(
     declarations: Declarations,
     other_users: OtherUsers = no_other_users,
 ) -> list[Diagnostic]:
-    """Return the warnings about what Argo CD will do with an update, and about tools that may have caused it."""
+    """Warn about what Argo CD will do with an update, and about a changed version of a tool such as Helm.
+
+    `other_users` lists the Applications of other targets that use a namespace.
+    """
     changes = update.changes
     new = TreeFiles.rendered(tree)
     if changes.is_empty:
@@ -96,12 +106,14 @@ def update_warnings(
     for abandoned in _abandoned_trees(tree, published, declarations):
         if warning := overlap_warning(abandoned, new, is_central=has_central_argocd):
             warnings.append(warning)
+    # A write can remove objects too: the catalog defines each Application, and a placeholder marks an empty Release.
     may_remove_objects = bool(changes.removed) or any(
         path.startswith(CATALOG_FOLDER) or path.endswith(PLACEHOLDER) for path in changes.written
     )
     if may_remove_objects:
         warnings += removal_warnings(TreeFiles.published(published), new, other_users)
     if published.index:
+        # `unconfirmed` lists removed Applications whose deletion needed a confirmation, until they are added again.
         if restored := set(published.index.unconfirmed) - set(update.index.unconfirmed):
             warnings += restoration_warnings(new, restored)
         warnings += map(_tool_warning, tool_changes(published.index, update.index, changes.changed))
@@ -202,14 +214,19 @@ def _overlapping(published: PublishedFolder) -> Iterator[tuple[str, str]]:
 
 
 def _abandoned_trees(tree: RenderedTree, published: PublishedFolder, declarations: Declarations) -> Iterator[TreeFiles]:
-    """Yield the other trees on the branch that may use the same Argo CD. `nyl validate` compares declared targets."""
+    """Yield the trees on the branch that are no longer published, but that this target's Argo CD may still deploy.
+
+    Such a tree belongs to a target that was removed or renamed, or to this target under an earlier prefix.
+    """
     for other in published.other_trees():
         with suppress(NylError):  # Another tree's invalid index does not affect this one.
             index = other.index
             if index is None:
                 continue
+            # Conflicts between two declared targets are reported by `nyl validate`.
             if index.target != tree.target.name and index.target in declarations.targets:
                 continue
+            # Unless the project declares an ArgoCDInstance, each Cluster runs a separate Argo CD.
             has_own_argocd = index.cluster in declarations.clusters and not declarations.argocd_instances
             if index.cluster == tree.cluster.name or not has_own_argocd:
                 yield TreeFiles.published(other)
