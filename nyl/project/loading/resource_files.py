@@ -63,14 +63,20 @@ class ResourceFiles:
         The files are first parsed for nyl's built-in API groups. A record lists any other `apiVersion` as `foreign`.
         If an installed driver provides that API version, the file is parsed again to find the driver's units.
         """
-        records = self._load_records(self.identities, problems)
+        records, invalid = self._load_records(self.identities)
         foreign_versions = {version for record in records.values() for version in record.foreign}
         driver_groups = (kinds.groups() & foreign_versions) if foreign_versions else frozenset()
         if driver_groups:
             self._api_groups = BUILT_IN_GROUPS | driver_groups
             paths = {path for path, record in records.items() if not driver_groups.isdisjoint(record.foreign)}
-            # The errors of this second pass are not reported.
-            records.update(self._load_records({path: self.identities[path] for path in paths}, Problems()))
+            driver_records, driver_invalid = self._load_records({path: self.identities[path] for path in paths})
+            records |= driver_records
+            invalid |= driver_invalid
+        for parsed in invalid.values():
+            for problem in parsed.problems:
+                problems.add(problem)
+            for problem in parsed.template_problems:
+                self.template_problems.add(problem)
         self._loaded_records = records
         return records
 
@@ -148,25 +154,24 @@ class ResourceFiles:
             document for document in split_documents(self.text(location.file)) if document.first_line() == location.line
         )
 
-    def _load_records(self, identities: Mapping[str, str], problems: Problems) -> dict[str, FileRecord]:
-        """Return the files' records from the disk cache, and parse the files that it lacks."""
+    def _load_records(self, identities: Mapping[str, str]) -> tuple[dict[str, FileRecord], dict[str, "ParsedFile"]]:
+        """Return all records and the invalid files, both by path. Only files that the disk cache lacks are parsed."""
         version = f"{__version__}/{FORMAT}/{_digest(self._api_groups)}"
         table = CacheTable[FileRecord](self.cache, "documents", version, FileRecord)
         cached = table.get_many(identities.values())
         records = {path: cached[identity] for path, identity in identities.items() if identity in cached}
         missing = [path for path in identities if path not in records]
         to_cache: dict[str, FileRecord] = {}
+        invalid: dict[str, ParsedFile] = {}
         for path, parsed in self._parse(missing).items():
             records[path] = parsed.record
-            for problem in parsed.problems:
-                problems.add(problem)
-            for problem in parsed.template_problems:
-                self.template_problems.add(problem)
             # A record contains no errors, so an invalid file must be parsed every time to report them.
-            if not (parsed.problems or parsed.template_problems):
+            if parsed.problems or parsed.template_problems:
+                invalid[path] = parsed
+            else:
                 to_cache[identities[path]] = parsed.record
         table.put_many(to_cache)
-        return records
+        return records, invalid
 
     def _parse(self, paths: Iterable[str]) -> dict[str, "ParsedFile"]:
         keys = {path: (path, self.identities[path], self._api_groups) for path in paths}

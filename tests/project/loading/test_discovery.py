@@ -233,6 +233,19 @@ def test_units_of_installed_drivers_are_found(tmp_path: Path) -> None:
         assert [unit.name for unit in project.units] == ["image"]
 
 
+MISTYPED_IMAGE = f"apiVersion: {OTHER}\nkind: Image\nmetadata: {{name: image, lables: {{}}}}\nspec: {{}}\n"
+
+
+def test_an_invalid_unit_of_an_installed_driver_is_an_error(tmp_path: Path) -> None:
+    problem = the_problem(tmp_path, {"i.yaml": MISTYPED_IMAGE}, Code.RESOURCE_INVALID, "i.yaml", 3)
+    assert "lables" in problem.message
+
+
+def test_each_error_in_a_file_with_a_drivers_unit_is_reported_once(tmp_path: Path) -> None:
+    files = {"all.yaml": f"{MISTYPED_IMAGE}---\n{UNIT.replace('name: web', 'name: Web')}"}
+    assert [problem.location.line for problem in problems_of(tmp_path, files)] == [3, 9]
+
+
 def test_the_cache_changes_no_result_and_spares_reading(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = {"e.yaml": ENVIRONMENT, "u.yaml": UNIT}
     cache = Cache(tmp_path / "cache" / "c.sqlite")
