@@ -23,7 +23,7 @@ from nyl.engine.model.events import Event, OutputEnded, UnitEnded, UnitOutput
 
 SHOWN = 10
 """GitHub's limit on annotations per severity and step. It silently drops the rest."""
-_LONGEST = 4000
+_MAX_ANNOTATION_LENGTH = 4000
 _FAILURES = (Exit.FAILED, Exit.UNCERTAIN)
 SUMMARY_LIMIT = 1024 * 1024
 """The limit per step in bytes. GitHub discards a larger summary entirely."""
@@ -60,7 +60,7 @@ def annotations(diagnostics: Iterable[Diagnostic], ended: Exit, is_file: Callabl
     """
     distinct = merged_environments(_escalate(diagnostic, ended) for diagnostic in diagnostics)
     return chain.from_iterable(
-        _of_severity([diagnostic for diagnostic in distinct if diagnostic.severity is severity], is_file)
+        _limited_annotations([diagnostic for diagnostic in distinct if diagnostic.severity is severity], is_file)
         for severity in Severity
     )
 
@@ -97,8 +97,7 @@ class UnitGroups:
     def __init__(self, token: Callable[[], str] = new_token) -> None:
         self._new_token = token
         self._open_token: str | None = None
-        self._live: str | None = None
-        """The unit whose output is streaming."""
+        self._streaming: str | None = None
         self._begun: set[str] = set()
         """Running units that have already had a group."""
         self._buffers: dict[str, _Spool] = {}
@@ -139,16 +138,16 @@ class UnitGroups:
             yield from self._flush(unit)
 
     def _on_output(self, unit: str, lines: Iterable[str]) -> Iterator[str]:
-        if self._live is None:
-            self._live = unit
-        if unit != self._live:
+        if self._streaming is None:
+            self._streaming = unit
+        if unit != self._streaming:
             self._buffers.setdefault(unit, _Spool()).add(lines)
             return
         yield from self._open(unit)
         yield from lines
 
     def _on_output_end(self, unit: str) -> Iterator[str]:
-        if unit == self._live or unit in self._buffers:
+        if unit == self._streaming or unit in self._buffers:
             yield from self._on_unit_end(unit, ())
 
     def _on_unit_end(self, unit: str, lines: Iterable[str]) -> Iterator[str]:
@@ -156,7 +155,7 @@ class UnitGroups:
         yield from self._flush(unit)
         yield from lines
         self._begun.discard(unit)
-        if unit == self._live:
+        if unit == self._streaming:
             yield from self._stream_next()
 
     def _outside(self, lines: Iterable[str]) -> Iterator[str]:
@@ -165,10 +164,10 @@ class UnitGroups:
 
     def _stream_next(self) -> Iterator[str]:
         """Start streaming the unit that has waited longest."""
-        self._live = next(iter(self._buffers), None)
-        if self._live is not None:
-            yield from self._open(self._live)
-            yield from self._buffers.pop(self._live).lines()
+        self._streaming = next(iter(self._buffers), None)
+        if self._streaming is not None:
+            yield from self._open(self._streaming)
+            yield from self._buffers.pop(self._streaming).lines()
 
     def _flush(self, unit: str) -> Iterator[str]:
         if unit in self._buffers:
@@ -205,7 +204,7 @@ def _escalate(diagnostic: Diagnostic, ended: Exit) -> Diagnostic:
     return replace(diagnostic, severity=Severity.ERROR) if is_cause else diagnostic
 
 
-def _of_severity(diagnostics: list[Diagnostic], is_file: Callable[[str], bool]) -> Iterator[str]:
+def _limited_annotations(diagnostics: list[Diagnostic], is_file: Callable[[str], bool]) -> Iterator[str]:
     fits = len(diagnostics) <= SHOWN
     for diagnostic in diagnostics if fits else diagnostics[: SHOWN - 1]:
         yield _annotation(diagnostic, is_file)
@@ -227,7 +226,7 @@ def _file_properties(location: Location) -> dict[str, str]:
 
 
 def _truncate(text: str) -> str:
-    return text if len(text) <= _LONGEST else f"{text[:_LONGEST]} …"
+    return text if len(text) <= _MAX_ANNOTATION_LENGTH else f"{text[:_MAX_ANNOTATION_LENGTH]} …"
 
 
 def _title(diagnostic: Diagnostic) -> str:

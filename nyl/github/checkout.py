@@ -40,7 +40,7 @@ def proposed_for(context: ActionsContext, head: CommitFacts) -> str | None:
     if context.event == MERGE_GROUP:
         return context.queue_base if head.commit == context.sha else None
     request = context.pull_request
-    if request is None or not request.is_open or request.head_sha not in (head.commit, *head.parents):
+    if request is None or not request.is_open or not _is_head_or_its_merge(request, head):
         return None
     return request.base_ref
 
@@ -58,7 +58,7 @@ def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, ma
     Returns the base's tip, or None if HEAD is unrelated to the pull request. Raises NYL-CHECKOUT-BEHIND on a conflict,
     for an unmerged head, or without `may_merge`. Raises NYL-REMOTE-UNAVAILABLE if the base cannot be read.
     """
-    if request.base_ref is None or request.head_sha not in (head.commit, *head.parents):
+    if request.base_ref is None or not _is_head_or_its_merge(request, head):
         return None
     remote = SourceRemote(workspace)
     ref = f"refs/heads/{request.base_ref}"
@@ -76,6 +76,11 @@ def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, ma
     return tip
 
 
+def _is_head_or_its_merge(request: PullRequest, head: CommitFacts) -> bool:
+    """Return whether the pull request's head is the checked-out commit or one of its parents."""
+    return request.head_sha in (head.commit, *head.parents)
+
+
 def _untrusted(request: PullRequest, head: CommitFacts) -> NylError:
     return NylError(
         Code.CHECKOUT_UNTRUSTED,
@@ -87,7 +92,7 @@ def _untrusted(request: PullRequest, head: CommitFacts) -> NylError:
 
 
 def _is_stale(context: ActionsContext, request: PullRequest, head: CommitFacts) -> bool:
-    if request.head_sha in (head.commit, *head.parents):
+    if _is_head_or_its_merge(request, head):
         return False
     is_test_merge = len(head.parents) > 1 and _TEST_MERGE.fullmatch(head.message) is not None
     return is_test_merge or head.commit == context.sha

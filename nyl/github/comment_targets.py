@@ -68,8 +68,10 @@ def named_target(context: ActionsContext | None, repository: str, number: int) -
 
 def pushed_requests(sha: str, candidates: Sequence[PullRequest]) -> tuple[PullRequest, ...]:
     """Return the open pull requests whose head is the commit, or else those that it merged."""
-    heads = tuple(request for request in candidates if request.is_open and request.head_sha == sha)
-    return heads or tuple(request for request in candidates if not request.is_open and request.merge_sha == sha)
+    open_requests = tuple(request for request in candidates if request.is_open and request.head_sha == sha)
+    if open_requests:
+        return open_requests
+    return tuple(request for request in candidates if not request.is_open and request.merge_sha == sha)
 
 
 def checked_repository(name: str) -> str:

@@ -137,7 +137,7 @@ def current_pull_request(github: GitHub, target: CommentTarget, required_label: 
     def read() -> PullRequest:
         pull = github.repository(target.repository).get_pull(target.number)
         if pull.state not in ("open", "closed") or not pull.head.sha:
-            raise ValueError(pull.state)
+            raise ValueError(pull.state)  # `github.ask` treats this as a malformed response.
         request = _from_api(pull)
         # GitHub ignores the case of labels.
         if required_label and required_label.casefold() not in (label.name.casefold() for label in pull.labels):
@@ -164,10 +164,10 @@ class _Thread:
 
     @cached_property
     def existing(self) -> "IssueComment | None":
-        ours = self._own_comments()
-        if len(ours) > 1:
-            raise _duplicates(self._target, self._key, ours)
-        return ours[0] if ours else None
+        marked = self._marked_comments()
+        if len(marked) > 1:
+            raise _duplicates(self._target, self._key, marked)
+        return marked[0] if marked else None
 
     def decide(self, body: str) -> _Decision:
         existing = self.existing
@@ -207,15 +207,15 @@ class _Thread:
         If a concurrent run also created one, the oldest comment gets this run's body and this run's duplicates are
         deleted. Every run does the same, so one comment remains.
         """
-        ours = sorted(self._own_comments(), key=lambda comment: comment.id)
-        if not ours:
+        marked = sorted(self._marked_comments(), key=lambda comment: comment.id)
+        if not marked:
             return None
-        oldest = ours[0]
-        others = ours[1:]
-        surplus = [comment for comment in others if comment.id == created_id or same_text(comment.body, body)]
-        if (surplus or created_id is None) and not same_text(oldest.body, body):
+        oldest, *newer = marked
+        own_duplicates = [comment for comment in newer if comment.id == created_id or same_text(comment.body, body)]
+        may_lose_body = bool(own_duplicates) or created_id is None
+        if may_lose_body and not same_text(oldest.body, body):
             self._github.ask(self._request("write the comment on", "write"), lambda: oldest.edit(body))
-        for comment in surplus:
+        for comment in own_duplicates:
             self._delete(comment)
         return Upserted(CommentOutcome.CREATED, oldest.html_url)
 
@@ -224,7 +224,7 @@ class _Thread:
         with suppress(NotFound):
             self._github.ask(self._request("delete a duplicate comment on", "write"), comment.delete)
 
-    def _own_comments(self) -> "list[IssueComment]":
+    def _marked_comments(self) -> "list[IssueComment]":
         return [comment for comment in self.account_comments() if has_marker(comment.body, self._key)]
 
     def account_comments(self) -> "list[IssueComment]":

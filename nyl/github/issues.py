@@ -18,8 +18,8 @@ from nyl.github.comments import BODY_LIMIT
 _MARKER = re.compile(r"<!-- nyl:issue v1 .*? -->")
 _SETTLING_SECONDS = 2.0
 _LONGEST_TITLE = 256
-_MOST_NAMED = 50
-_MOST_REMEMBERED = 1_000
+_MAX_LISTED = 50
+_MAX_FINDINGS_IN_MARKER = 1_000
 
 
 class IssueReport(Struct, frozen=True):
@@ -78,8 +78,8 @@ def issue_edits(issues: Sequence[OpenIssue], report: IssueReport) -> list[IssueE
     recorded = _recorded_marker(oldest)
     if recorded == _marker(report):
         return duplicates
-    known = recorded.removeprefix(_marker_prefix(report.key)).split()
-    new = sorted(finding for finding in report.findings if _digest([finding]) not in known)
+    known_digests = recorded.removeprefix(_marker_prefix(report.key)).split()
+    new = sorted(finding for finding in report.findings if _digest([finding]) not in known_digests)
     comment = f"{run} has new findings:\n\n{_bullets(new)}" if new else None
     return [IssueEdit(oldest.number, comment, issue_body(report)), *duplicates]
 
@@ -102,9 +102,8 @@ def _marker_prefix(key: str) -> str:
 
 
 def _marker(report: IssueReport) -> str:
-    """Return the hidden line. The digests of the single findings let the next run tell which ones are new."""
-    singles = (_digest([finding]) for finding in sorted(report.findings)[:_MOST_REMEMBERED])
-    return f"{_marker_prefix(report.key)}digest={_digest(report.findings)} {' '.join(singles)} -->"
+    finding_digests = (_digest([finding]) for finding in sorted(report.findings)[:_MAX_FINDINGS_IN_MARKER])
+    return f"{_marker_prefix(report.key)}digest={_digest(report.findings)} {' '.join(finding_digests)} -->"
 
 
 def _digest(findings: Collection[str]) -> str:
@@ -112,8 +111,16 @@ def _digest(findings: Collection[str]) -> str:
 
 
 def _bullets(findings: Sequence[str]) -> str:
-    omitted = len(findings) - _MOST_NAMED
-    return "\n".join(f"* {line}" for line in (*findings[:_MOST_NAMED], *([f"{omitted} more"] if omitted > 0 else [])))
+    omitted = len(findings) - _MAX_LISTED
+    return "\n".join(f"* {line}" for line in (*findings[:_MAX_LISTED], *([f"{omitted} more"] if omitted > 0 else [])))
+
+
+def _is_opened_by(issue: OpenIssue, login: str) -> bool:
+    """Compare the author's login. GitHub reports an App's login both with and without `[bot]`."""
+    author = issue.user
+    if author is None:
+        return False
+    return author.login == login or (author.type == "Bot" and author.login == f"{login}[bot]")
 
 
 class _Tracker:
@@ -136,8 +143,9 @@ class _Tracker:
         own = {
             issue.number: issue
             for issue in msgspec.convert(listed, list[OpenIssue])
-            if issue.pull_request is None and _recorded_marker(issue).startswith(prefix)
-            if issue.user and issue.user.login in (viewer, f"{viewer}[bot]" if issue.user.type == "Bot" else viewer)
+            if issue.pull_request is None
+            and _recorded_marker(issue).startswith(prefix)
+            and _is_opened_by(issue, viewer)
         }
         return [own[number] for number in sorted(own)]
 

@@ -53,10 +53,12 @@ class ReviewLookup(Struct, frozen=True):
         """Return the reviewers of the GitHub environment with the same name, or else who started a manual run."""
         if names := self._reviewers(question):
             return Approver(names, self.context.run_url, ApproverIdentity.VERIFIED)
-        return Approver(self._starters, self.context.run_url, ApproverIdentity.UNVERIFIED) if self._starters else None
+        if self._manual_run_actors:
+            return Approver(self._manual_run_actors, self.context.run_url, ApproverIdentity.UNVERIFIED)
+        return None
 
     @property
-    def _starters(self) -> tuple[str, ...]:
+    def _manual_run_actors(self) -> tuple[str, ...]:
         return self.context.actors if self.context.event == WORKFLOW_DISPATCH else ()
 
     def _reviewers(self, question: ApproverQuery) -> tuple[str, ...]:
@@ -71,11 +73,12 @@ class ReviewLookup(Struct, frozen=True):
         approvers = reviewers(history, question.environment, self.context.attempt)
         if approvers.doubt:
             self._warn(question, approvers.doubt, "check the reviews on the workflow run's page", approvers.names)
-        is_automatic = self._starters and not is_reviewed(history, question.environment)
-        return () if is_automatic else approvers.names
+        if self._manual_run_actors and not is_reviewed(history, question.environment):
+            return ()
+        return approvers.names
 
     def _warn(self, question: ApproverQuery, reason: str, fix: str, names: tuple[str, ...] = ()) -> None:
-        fallback = "the user who started the run" if self._starters else "no approver"
+        fallback = "the user who started the run" if self._manual_run_actors else "no approver"
         recorded = f"the approvers of all attempts ({', '.join(names)})" if names else fallback
         self.listener(
             Diagnostic(
@@ -109,10 +112,11 @@ def reviewers(history: Iterable[Review], environment: str, attempt: int) -> Revi
     """Return the approvers of an environment for a run attempt."""
     approved = _approvals(history, environment)
     names = tuple(dict.fromkeys(review.user for review in approved if review.user is not None))
-    deleted = any(review.user is None for review in approved)
-    if attempt > 1 and len(names) + deleted > 1:
+    has_deleted_account = any(review.user is None for review in approved)
+    approver_count = len(names) + (1 if has_deleted_account else 0)
+    if attempt > 1 and approver_count > 1:
         return Reviewers(names, f"GitHub does not report which of several users approved attempt {attempt} of the run")
-    if deleted and not names:
+    if has_deleted_account and not names:
         return Reviewers(doubt="the approver's account was deleted")
     return Reviewers(names)
 
@@ -134,17 +138,15 @@ def parse_review(payload: Any) -> Review | None:
         return None
     user = payload.get("user")
     login = user.get("login") if isinstance(user, Mapping) else None
-    environments = payload.get("environments")
-    names = [environment.get("name") for environment in environments or () if isinstance(environment, Mapping)]
-    return Review(
-        payload["state"],
-        login if isinstance(login, str) and login else None,
-        frozenset(name for name in names if isinstance(name, str)),
-    )
+    if not isinstance(login, str) or not login:
+        login = None
+    environments = payload.get("environments") or ()
+    names = [environment.get("name") for environment in environments if isinstance(environment, Mapping)]
+    return Review(payload["state"], login, frozenset(name for name in names if isinstance(name, str)))
 
 
 def _approvals(history: Iterable[Review], environment: str) -> list[Review]:
-    wanted = environment.casefold()
+    wanted = environment.casefold()  # GitHub ignores the case of environment names.
     return [
         review for review in history if review.state == _APPROVED and wanted in map(str.casefold, review.environments)
     ]

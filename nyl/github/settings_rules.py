@@ -89,7 +89,6 @@ def reviewer_problems(
     where = _environment_page(repository, environment)
     rule = next((rule for rule in environment.protection_rules if rule.reviewers), None)
     if rule is None and promoted:
-        # A promotion is the guide's alternative to reviewers, whom a sole owner or a private repository may not have.
         return
     if rule is None:
         yield Diagnostic(
@@ -100,19 +99,20 @@ def reviewer_problems(
             Severity.WARNING if repository.private else Severity.ERROR,
         )
         return
-    self_review = None if rule.prevent_self_review is None else not rule.prevent_self_review
-    for allowed, what, fix in (
-        (self_review, "reviewers can approve their own deployments to", "select `Prevent self-review`"),
-        (
-            environment.can_admins_bypass,
-            "administrators can skip the review of",
-            "clear `Allow administrators to bypass`",
-        ),
-    ):
-        if allowed is None:
-            yield unchecked(Unread(f"GitHub did not report whether {what} {name}.", f"{fix} {where}"))
-        elif allowed:
-            yield _problem(f"{what.capitalize()} {name}.", f"{fix} {where}")
+
+    def check_bypass(is_allowed: bool | None, risk: str, fix: str) -> Iterator[Diagnostic]:
+        if is_allowed is None:
+            yield unchecked(Unread(f"GitHub did not report whether {risk} {name}.", f"{fix} {where}"))
+        elif is_allowed:
+            yield _problem(f"{risk.capitalize()} {name}.", f"{fix} {where}")
+
+    can_self_review = None if rule.prevent_self_review is None else not rule.prevent_self_review
+    yield from check_bypass(
+        can_self_review, "reviewers can approve their own deployments to", "select `Prevent self-review`"
+    )
+    yield from check_bypass(
+        environment.can_admins_bypass, "administrators can skip the review of", "clear `Allow administrators to bypass`"
+    )
 
 
 def branch_limit_problems(
@@ -135,9 +135,9 @@ def branch_limit_problems(
             who = "Every protected branch" if environment.deployment_branch_policy else "Every branch"
             yield _problem(f"{who} can deploy to {name} and read its secrets.", fix)
     else:
-        if not any(each.type == "branch" and fnmatchcase(branch, each.name) for each in patterns):
+        if not any(pattern.type == "branch" and fnmatchcase(branch, pattern.name) for pattern in patterns):
             yield _problem(f"{branch} cannot deploy to {name}.", f"add a deployment branch rule for {branch} {where}")
-        others = [f"{each.type} {each.name}" for each in patterns if each != RefPattern(branch)]
+        others = [f"{pattern.type} {pattern.name}" for pattern in patterns if pattern != RefPattern(branch)]
         if production and others:
             yield _problem(f"Other refs can deploy to {name} and read its secrets: {', '.join(others)}.", fix)
 

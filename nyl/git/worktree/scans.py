@@ -113,7 +113,8 @@ def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -
     """Scan `root` recursively, except the `skipped` relative paths. Pass `file_time` as `now_ns` for digests."""
     stamps: dict[str, Stamp] = {}
     _collect(str(root), "", stamps, skipped)
-    tick = _COARSE_TICK_NS if all(stamp.changed % _SECOND_NS == 0 for stamp in stamps.values()) else TICK_NS
+    has_whole_seconds = all(stamp.changed % _SECOND_NS == 0 for stamp in stamps.values())
+    tick = _COARSE_TICK_NS if has_whole_seconds else TICK_NS
     fresh = {path: digest(root / path) for path, stamp in stamps.items() if stamp.changed >= now_ns - tick}
     return Scan(stamps, fresh)
 
@@ -126,13 +127,14 @@ def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
     stamps: dict[str, Stamp] = {}
     prefix = posixpath.join(folder, "")
     offset = _INDEX_HEADER.size
-    for _ in range(_INDEX_HEADER.unpack_from(data)[1]):
+    _signature, entry_count = _INDEX_HEADER.unpack_from(data)
+    for _ in range(entry_count):
         ctime, ctime_ns, mtime, mtime_ns, inode, mode, size = _INDEX_ENTRY.unpack_from(data, offset)
-        flags = offset + _INDEX_ENTRY.size + oid_size
-        start = flags + _INDEX_FLAGS_SIZE * (2 if data[flags] & _EXTENDED else 1)
-        end = data.index(0, start)
-        offset += (end - offset + 8) // 8 * 8
-        path = prefix + os.fsdecode(data[start:end])
+        flags_start = offset + _INDEX_ENTRY.size + oid_size
+        path_start = flags_start + _INDEX_FLAGS_SIZE * (2 if data[flags_start] & _EXTENDED else 1)
+        path_end = data.index(0, path_start)
+        offset += (path_end - offset + 8) // 8 * 8
+        path = prefix + os.fsdecode(data[path_start:path_end])
         stamp = Stamp(stat.S_IFMT(mode), size, mtime * _SECOND_NS + mtime_ns, ctime * _SECOND_NS + ctime_ns, inode)
         stamps[path] = Stamp(stat.S_IFDIR) if mode == _GITLINK else stamp
         while (path := path.rpartition("/")[0]) and path not in stamps:
@@ -158,9 +160,9 @@ def next_file_time(probe: Path) -> int:
 
 def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
     """Return `Clone.files`. HEAD is on the repository's current branch if that is at `commit`, otherwise detached."""
-    refs = _read_refs(repository)
-    fetched = {match[1]: value for ref, value in refs.items() if (match := _FETCHED_TAG.fullmatch(ref))}
-    refs = fetched | {ref: value for ref, value in refs.items() if ref.startswith(_NAMESPACES)}
+    all_refs = _read_refs(repository)
+    fetched_tags = {match[1]: value for ref, value in all_refs.items() if (match := _FETCHED_TAG.fullmatch(ref))}
+    refs = fetched_tags | {ref: value for ref, value in all_refs.items() if ref.startswith(_NAMESPACES)}
     symbolic = {ref: value for ref, value in refs.items() if value.startswith(_SYMBOLIC)}
     head = _read(repository.git_dir / "HEAD")
     files = {
@@ -246,7 +248,7 @@ def metadata_outside(checkout: Path) -> Iterator[None]:
             config.write(f"\n[core]\nworktree = ../{checkout.name}\n")
         yield
     finally:
-        remove(outside)  # the next reset recreates it
+        remove(outside)  # `GitDirectory.restore` writes it again.
 
 
 def _collect(folder: str, prefix: str, stamps: dict[str, Stamp], skipped: Collection[str]) -> None:
@@ -274,15 +276,19 @@ def _read_refs(repository: Repository) -> dict[str, str]:
     if (common / "reftable").is_dir():
         return list_refs(repository, *namespaces)
     # Loose refs are read first, so that a concurrent `git pack-refs` cannot hide one.
-    loose = {
-        str(file.relative_to(common)): value
-        for namespace in namespaces
-        for folder, _, names in os.walk(common / namespace)
-        for file in (Path(folder, name) for name in names if not name.endswith(".lock"))
-        if re.fullmatch(r"[0-9a-f]{40,64}|ref: .+", value := _read(file))
-    }
+    loose: dict[str, str] = {}
+    for namespace in namespaces:
+        for file in _ref_files(common / namespace):
+            value = _read(file)
+            if re.fullmatch(r"[0-9a-f]{40,64}|ref: .+", value):
+                loose[str(file.relative_to(common))] = value
     packed = re.findall(r"^([0-9a-f]+) (.+)$", _read(common / "packed-refs"), re.MULTILINE)
     return {ref: oid for oid, ref in packed} | loose
+
+
+def _ref_files(directory: Path) -> Iterator[Path]:
+    for parent, _, names in os.walk(directory):
+        yield from (Path(parent, name) for name in names if not name.endswith(".lock"))
 
 
 def _read(file: Path) -> str:
