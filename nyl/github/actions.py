@@ -1,10 +1,10 @@
 """Write to the GitHub Actions runner: workflow commands, annotations, step outputs, the job summary and log groups.
 
-The runner recognizes `::name key=value::data` at the start of a line, even if indented, and `##[name]data` anywhere.
+A workflow command is a line of the log, such as `::error file=nyl.toml,line=3::Unknown field`. The runner recognizes
+this form at the start of a line, even if indented, and the form `##[name]data` anywhere in a line.
 
-Only one log group can be open, so one unit streams while the others are buffered until they finish or take over. The
-next unit takes over when the streaming unit finishes a step or goes idle. nyl's messages appear immediately, outside
-groups.
+`annotations` and `UnitGroups` return lines for the caller to print. `write_outputs` and `add_to_summary` append to the
+runner's files.
 """
 
 import os
@@ -53,10 +53,11 @@ def new_token() -> str:
 
 
 def annotations(diagnostics: Iterable[Diagnostic], ended: Exit, is_file: Callable[[str], bool]) -> Iterator[str]:
-    """Return one annotation per distinct diagnostic. Over the limit, the last annotation counts the rest.
+    """Return one annotation per distinct diagnostic. Beyond `SHOWN`, the last annotation reports how many are omitted.
 
-    Warnings that caused the exit code `ended`, such as a failed unit, become errors. `is_file` checks that a location
-    is in the repository, since state documents also have locations.
+    `ended` is the command's exit code. If the command failed, a warning about the cause, such as a failed unit, becomes
+    an error. `is_file` returns whether a path is a file in the repository. Only those files are annotated, because a
+    diagnostic can also point to a document in nyl's state.
     """
     distinct = merged_environments(_escalate(diagnostic, ended) for diagnostic in diagnostics)
     return chain.from_iterable(
@@ -89,14 +90,20 @@ def add_to_summary(path: Path, markdown: str) -> None:
 
 
 class UnitGroups:
-    """Groups progress lines by unit. Not thread-safe: the caller holds a lock.
+    """Arranges the output of concurrent units in collapsible log groups. Not thread-safe: the caller holds a lock.
 
-    Unit output is wrapped in `stop-commands` with a fresh token, so it cannot issue workflow commands.
+    Only one group can be open. If `dev/db` and `dev/web` run concurrently, the output of `dev/db` streams while that of
+    `dev/web` is buffered. When `dev/db` finishes a step or goes idle, `dev/web` streams instead. If `dev/web` finishes
+    first, its buffer is printed then. nyl's own messages appear immediately, outside groups.
+
+    A unit's output is wrapped in `stop-commands` with a fresh token, so that it cannot issue workflow commands.
+    Each method returns the lines to print. Call `arrange` for every event, and `end` last.
     """
 
     def __init__(self, token: Callable[[], str] = new_token) -> None:
         self._new_token = token
         self._open_token: str | None = None
+        """The `stop-commands` token of the open group, or None if no group is open."""
         self._streaming: str | None = None
         self._begun: set[str] = set()
         """Running units that have already had a group."""
@@ -104,7 +111,7 @@ class UnitGroups:
 
     @renamed(told="rendered")
     def arrange(self, event: Event, rendered: Iterable[str]) -> Iterator[str]:
-        """Return the output for an event whose rendered lines are `rendered`."""
+        """Return the lines to print now for an event. `rendered` is the event's text."""
         match event:
             case UnitOutput():
                 return self._on_output(f"{event.environment}/{event.unit}", rendered)
@@ -116,13 +123,13 @@ class UnitGroups:
 
     @renamed(told="rendered")
     def aside(self, rendered: Iterable[str]) -> Iterator[str]:
-        """Yield a heartbeat message and switch from the idle unit to the next one."""
+        """Yield a heartbeat, the message that nyl prints while the log is idle. Then stream a buffered unit, if any."""
         yield from self._outside(rendered)
         if self._buffers:
             yield from self._stream_next()
 
     def unsuspended(self, commands: Iterable[str]) -> Iterator[str]:
-        """Yield nyl's own workflow commands so that the runner processes them, without closing the group."""
+        """Yield nyl's own workflow commands, such as `::add-mask::`. In a group, lift `stop-commands` around them."""
         if self._open_token is None:
             yield from commands
             return
@@ -147,6 +154,7 @@ class UnitGroups:
         yield from lines
 
     def _on_output_end(self, unit: str) -> Iterator[str]:
+        """Handle the end of a step, such as planning. The unit prints no more output until its next step."""
         if unit == self._streaming or unit in self._buffers:
             yield from self._on_unit_end(unit, ())
 

@@ -1,7 +1,12 @@
 """Check that a workflow's checkout is safe to run.
 
-HEAD must match the workflow event, which can be checked without Git history. A pull request is also checked for its
-base's latest changes, because a plan would show missing ones as reverted.
+For a pull request, a workflow normally checks out GitHub's *test merge*, `refs/pull/<number>/merge`. Its parents are a
+commit of the base branch and the pull request's head. Either parent can be outdated:
+
+* `check_checkout` compares HEAD with the workflow's event, which needs no Git history. It rejects a test merge of an
+  earlier head, and a fork's commit in a run that has the repository's secrets.
+* `check_base` compares HEAD with the base branch's current tip. If HEAD lacks changes that the base branch has, a plan
+  would show them as reverted.
 """
 
 import re
@@ -21,9 +26,11 @@ _STATE_BRANCHES = "refs/heads/nyl/"
 
 
 def check_checkout(context: ActionsContext, head: CommitFacts) -> None:
-    """Raise NYL-CHECKOUT-UNTRUSTED for a fork's commit in a privileged run, or NYL-CHECKOUT-STALE.
+    """Check that HEAD is safe to run for the event's pull request.
 
-    A HEAD unrelated to the pull request, such as its base or another repository, passes.
+    Raises NYL-CHECKOUT-UNTRUSTED if a `pull_request_target` run for a fork has checked out anything but the base. For
+    other events, raises NYL-CHECKOUT-STALE if HEAD is an outdated test merge. There, a HEAD that is unrelated to the
+    pull request, such as its base or a commit of another repository, passes.
     """
     request = context.pull_request
     if request is None or request.head_sha is None:
@@ -36,7 +43,7 @@ def check_checkout(context: ActionsContext, head: CommitFacts) -> None:
 
 
 def proposed_for(context: ActionsContext, head: CommitFacts) -> str | None:
-    """Return the target branch if HEAD belongs to an open pull request or a merge queue."""
+    """Return the branch into which an open pull request or a merge queue would merge HEAD, or None."""
     if context.event == MERGE_GROUP:
         return context.queue_base if head.commit == context.sha else None
     request = context.pull_request
@@ -46,17 +53,22 @@ def proposed_for(context: ActionsContext, head: CommitFacts) -> str | None:
 
 
 def is_own_push(context: ActionsContext) -> bool:
-    """Check whether the run was triggered by a commit from nyl or a push to a state branch."""
+    """Return whether nyl's own push triggered the run: a push to a state branch, or of a commit with nyl's trailers.
+
+    A push to the default branch never counts, even if its message has such a trailer.
+    """
     if context.event != PUSH or context.ref == f"refs/heads/{context.default_branch}":
         return False
     return context.ref.startswith(_STATE_BRANCHES) or bool(parse_transition(context.pushed_message).trailers)
 
 
 def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, may_merge: bool = True) -> str | None:
-    """If the base changed the project after GitHub's test merge, switch the workspace to an updated merge.
+    """Ensure that the workspace has the base branch's changes to the project, and return that branch's tip.
 
-    Returns the base's tip, or None if HEAD is unrelated to the pull request. Raises NYL-CHECKOUT-BEHIND on a conflict,
-    for an unmerged head, or without `may_merge`. Raises NYL-REMOTE-UNAVAILABLE if the base cannot be read.
+    If HEAD lacks some of them, this merges the tip with HEAD and switches the workspace to the merge. It raises
+    NYL-CHECKOUT-BEHIND instead if that merge conflicts, if HEAD is not a test merge, or if `may_merge` is false.
+
+    Returns None if HEAD is unrelated to the pull request. Raises NYL-REMOTE-UNAVAILABLE if the base cannot be read.
     """
     if request.base_ref is None or not _is_head_or_its_merge(request, head):
         return None
@@ -92,6 +104,7 @@ def _untrusted(request: PullRequest, head: CommitFacts) -> NylError:
 
 
 def _is_stale(context: ActionsContext, request: PullRequest, head: CommitFacts) -> bool:
+    """Return whether HEAD is a test merge or the event's commit, but lacks the head that the event specifies."""
     if _is_head_or_its_merge(request, head):
         return False
     is_test_merge = len(head.parents) > 1 and _TEST_MERGE.fullmatch(head.message) is not None
@@ -120,15 +133,17 @@ def _base_deleted(request: PullRequest) -> NylError:
 def _is_up_to_date(
     workspace: Workspace, remote: SourceRemote, request: PullRequest, head: CommitFacts, tip: str
 ) -> bool:
+    """Return whether HEAD contains the base branch's `tip`, or has merged a base commit with the same project files."""
     repository = remote.repository
     if tip in head.parents or is_ancestor(repository, tip, [head.commit]):
         return True
+    # `watch` adds the branch to the next fetch, and `has_commit` fetches a commit if it is missing.
     remote.watch([f"refs/heads/{request.base_ref}"])
     remote.has_commit(tip)
     if base := _merged_base(remote, request, head, tip):
         remote.has_commit(base)
         return _project_tree(workspace, base) == _project_tree(workspace, tip)
-    # The result is final for a full clone. A shallow clone may need more history.
+    # In a full clone, `is_ancestor` was conclusive. A shallow clone may find the tip after fetching more history.
     pull = f"refs/pull/{request.number}/head"
     return repository.is_shallow and bool(search_history(remote.refs, tip, [head.commit], [pull]))
 
@@ -138,7 +153,7 @@ def _merged_base(remote: SourceRemote, request: PullRequest, head: CommitFacts, 
     if head.commit == request.head_sha:
         return None
     if request.is_stacked:
-        # The first parent contains the lower pull requests, which the plan must keep.
+        # This pull request builds on others. The first parent also contains their changes, which the plan must keep.
         return fetch_merge_base(remote.refs, head.commit, tip)
     return next((parent for parent in head.parents if parent != request.head_sha), None)
 

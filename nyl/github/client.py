@@ -1,6 +1,18 @@
 """A PyGithub client with bounded retries and actionable errors.
 
-A failure is classified as a rate limit, a rejection or an unknown outcome. PyGithub is imported on the first request.
+Wrap each PyGithub call in `GitHub.ask`, with a description for error messages:
+
+    asked = Asked("read pull request acme/app#7", "pull-requests: read")
+    state = github.ask(asked, lambda: github.repository("acme/app").get_pull(7).state)
+
+A request can fail in three ways:
+
+* After a rate limit, the client waits and sends the request again.
+* A rejection, such as 403 or 404, is raised immediately.
+* After a connection failure or server error, the request may or may not have taken effect. `ask` retries it. For a
+  request that is not idempotent, such as creating a comment, use `send`, which raises `NoClearAnswer` instead.
+
+PyGithub is imported on the first request.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,8 +35,8 @@ if TYPE_CHECKING:
 API_VERSION = "2022-11-28"
 """The REST API version. Every supported Enterprise Server has it, whereas older ones lack its successor, 2026-03-10.
 
-That version removes a pull request's `merge_commit_sha`, which result comments and `require-review` need. Before
-github.com retires this one in March 2028, read `PullRequest.mergeCommit` from GraphQL in `commit_pull_requests`.
+2026-03-10 removes a pull request's `merge_commit_sha`, which result comments and `require-review` need. Before
+github.com retires 2022-11-28 in March 2028, read `PullRequest.mergeCommit` from GraphQL in `commit_pull_requests`.
 """
 _DEFAULT_WAIT = 60.0
 """GitHub's documented wait, in seconds, for a rate limit without a reset time."""
@@ -144,6 +156,7 @@ class GitHub:
         failure: NoClearAnswer
 
         def pause(seconds: float) -> None:
+            # `attempts` calls this only between attempts, when `failure` is the previous attempt's error.
             if not self.wait(seconds):
                 raise failure
 
@@ -155,7 +168,10 @@ class GitHub:
         raise failure
 
     def send(self, asked: Asked, call: Callable[[], _T]) -> _T:
-        """Send a request, retrying only after a rate limit, when it had no effect. May raise NoClearAnswer."""
+        """Send a request that must not take effect twice. Raises NoClearAnswer if its outcome is unknown.
+
+        Only a rate-limited request is sent again, because GitHub did not process it.
+        """
         from github import GithubException
         from requests import RequestException
 
@@ -201,7 +217,7 @@ def limit_wait(answer: Answer, now: float) -> float | None:
 
 
 def problem(asked: Asked, answer: Answer) -> NylError:
-    """Convert an error response to NoClearAnswer or NYL-GITHUB-REFUSED."""
+    """Return the exception for an error response: NoClearAnswer for a server error, or else NYL-GITHUB-REFUSED."""
     if answer.status >= 500:
         return _unclear(asked, f"the server returned {answer.status}")
     status = f"{answer.status} {answer.message}".strip().rstrip(".")

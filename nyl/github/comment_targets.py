@@ -67,7 +67,7 @@ def named_target(context: ActionsContext | None, repository: str, number: int) -
 
 
 def pushed_requests(sha: str, candidates: Sequence[PullRequest]) -> tuple[PullRequest, ...]:
-    """Return the open pull requests whose head is the commit, or else those that it merged."""
+    """Return the open pull requests whose head is the commit, or else the closed ones whose merge commit it is."""
     open_requests = tuple(request for request in candidates if request.is_open and request.head_sha == sha)
     if open_requests:
         return open_requests

@@ -1,7 +1,12 @@
 """Maintain one pull request comment per key and account, despite retries and concurrent runs.
 
-A hidden marker identifies the comment, but only among those of the token's own account. Without pagination, a comment
-takes at most five reads and one write.
+The caller chooses the key, such as `plan-production`. The first `upsert` creates a comment, and later ones edit it.
+They find it by its *marker*, a first line that GitHub does not display:
+
+    <!-- nyl:comment v1 key=plan-production -->
+
+Comments of accounts other than the token's are ignored, even if they have the marker. Without pagination, `upsert`
+sends at most five read requests and one write request.
 """
 
 from collections.abc import Sequence
@@ -173,7 +178,7 @@ class _Thread:
         existing = self.existing
         if existing is not None and same_text(existing.body, body):
             return _Decision(CommentOutcome.UNCHANGED, existing)
-        # Read the head last to minimise the window between this check and the write.
+        # Read the pull request's head last, to minimise the time between this check and the write.
         if self._target.head_sha is not None and self._head() != self._target.head_sha:
             return _Decision(CommentOutcome.STALE, existing)
         return _Decision(CommentOutcome.UPDATED if existing else CommentOutcome.CREATED, existing)
@@ -202,16 +207,19 @@ class _Thread:
                 return self._deduplicate(body, created.id) or Upserted(CommentOutcome.CREATED, created.html_url)
 
     def _deduplicate(self, body: str, created_id: int | None = None) -> Upserted | None:
-        """Read back the result of a create request, or return None if no comment exists.
+        """List the comments after a create request, and return the result. Return None if no comment has the key.
 
-        If a concurrent run also created one, the oldest comment gets this run's body and this run's duplicates are
-        deleted. Every run does the same, so one comment remains.
+        If a concurrent run also created a comment, the oldest comment gets this run's body and this run's duplicates
+        are deleted. Every run does the same, so one comment remains.
+
+        `created_id` is the ID of this run's new comment, or None if the request's outcome is unknown.
         """
         marked = sorted(self._marked_comments(), key=lambda comment: comment.id)
         if not marked:
             return None
         oldest, *newer = marked
         own_duplicates = [comment for comment in newer if comment.id == created_id or same_text(comment.body, body)]
+        # This run's body would be missing if its comment is about to be deleted, or was never created.
         may_lose_body = bool(own_duplicates) or created_id is None
         if may_lose_body and not same_text(oldest.body, body):
             self._github.ask(self._request("write the comment on", "write"), lambda: oldest.edit(body))

@@ -1,6 +1,14 @@
-"""Keep one open issue per key and account while there are findings, despite retries and concurrent runs.
+"""Report the findings of a recurring check, such as drifted units, in one GitHub issue.
 
-A hidden first line holds the key and a digest of the findings, so that unchanged findings cause no notification.
+Each run calls `sync_issue`. It opens an issue if there are findings, comments when new findings appear, and closes the
+issue when none remain. If retries or concurrent runs have opened duplicates, it closes all but the oldest.
+
+The body starts with a *marker*, a line that GitHub does not display:
+
+    <!-- nyl:issue v1 key=<key> digest=<digest of all findings> <digest of finding 1> <digest of finding 2> -->
+
+The key identifies the issue among those of the token's account. The digests show the next run which findings are new,
+so that unchanged findings cause no notification.
 """
 
 import hashlib
@@ -17,6 +25,7 @@ from nyl.github.comments import BODY_LIMIT
 
 _MARKER = re.compile(r"<!-- nyl:issue v1 .*? -->")
 _SETTLING_SECONDS = 2.0
+"""The time that an issue may take to appear after a request with an unknown outcome."""
 _LONGEST_TITLE = 256
 _MAX_LISTED = 50
 _MAX_FINDINGS_IN_MARKER = 1_000
@@ -26,6 +35,7 @@ class IssueReport(Struct, frozen=True):
     """The content of an issue. Each finding is one line of Markdown that is the same in every run."""
 
     key: str
+    """Identifies the check. For drift, it contains the environment and the project's directory."""
     title: str
     findings: frozenset[str]
     markdown: str
@@ -48,7 +58,7 @@ class OpenIssue(Struct, frozen=True):
 
 
 class IssueEdit(Struct, frozen=True):
-    """A comment to add, followed by a new body. Without a body, the issue is closed."""
+    """A change to an issue: add `comment` if it is set, then replace the body. A `body` of None closes the issue."""
 
     number: int
     comment: str | None
@@ -85,14 +95,18 @@ def issue_edits(issues: Sequence[OpenIssue], report: IssueReport) -> list[IssueE
 
 
 def issue_body(report: IssueReport) -> str:
-    """Return the hidden line, a link to the run unless the report has one, and as many lines of the report as fit."""
+    """Return the marker, a link to the run unless the report has one, and as many lines of the report as fit."""
     link = "" if f"(<{report.run_url}>)" in report.markdown else f"Reported by [this run]({report.run_url}).\n"
     body = f"{_marker(report)}\n{link}\n{report.markdown}".encode()
     return (body if len(body) <= BODY_LIMIT else body[:BODY_LIMIT].rpartition(b"\n")[0]).decode()
 
 
 def _recorded_marker(issue: OpenIssue) -> str:
-    """Return the hidden line, above which a person may have added a note. Later ones are a unit's output."""
+    """Return the first marker in the issue's body, or "".
+
+    It need not be on the first line, because a person may have added a note above it. Any further marker comes from a
+    unit's output in the report.
+    """
     found = _MARKER.search(issue.body or "")
     return found[0] if found else ""
 
@@ -111,6 +125,7 @@ def _digest(findings: Collection[str]) -> str:
 
 
 def _bullets(findings: Sequence[str]) -> str:
+    """Format the first findings as a Markdown list. If some are omitted, a last item such as `3 more` counts them."""
     omitted = len(findings) - _MAX_LISTED
     return "\n".join(f"* {line}" for line in (*findings[:_MAX_LISTED], *([f"{omitted} more"] if omitted > 0 else [])))
 
@@ -134,7 +149,7 @@ class _Tracker:
         self._write = Asked(f"write an issue in {repository}", "issues: write")
 
     def own_issues(self) -> list[OpenIssue]:
-        """List the open issues, oldest first. The search API is not used, because its index lags."""
+        """List the account's open issues with the key, oldest first. The search API is avoided: its index lags."""
         viewer = self._viewer
         prefix = _marker_prefix(self._report.key)
         asked = Asked(f"list the issues of {self._name}", "issues: write")
@@ -166,8 +181,9 @@ class _Tracker:
                 retried = True
 
     def apply(self, edit: IssueEdit) -> None:
-        """Comment first: if that fails, the issue is unchanged and the next run sends the notification."""
+        """Add the comment, and then update or close the issue."""
         issue = self._repository.get_issue(edit.number)
+        # If the comment fails, the marker is still unchanged, so the next run sends the notification.
         if edit.comment is not None:
             self._github.send(self._write, partial(issue.create_comment, edit.comment))
         change = partial(issue.edit, state="closed") if edit.body is None else partial(issue.edit, body=edit.body)

@@ -1,8 +1,11 @@
 """Look up a workflow run's approvers in its review history, without exposing the GitHub token to the engine.
 
-Each user with an `approved` review for the environment (case-insensitive) counts once, in order. Deleted accounts have
-no name to record. Other states are ignored: a rejection does not revoke an approval, since the job is running. The
-history does not distinguish attempts, so the approvers of all attempts are recorded.
+A job for a protected GitHub environment, such as `prod`, waits until a reviewer approves it. To record who that was,
+the engine calls the `ReviewLookup` that `review_lookup` returns. The lookup fetches `review_history`, and selects the
+names with `reviewers`.
+
+Only reviews in the state `approved` count. A rejection does not revoke an approval, since the job is running. The
+history does not distinguish the attempts of a re-run workflow, so the approvers of all attempts are recorded.
 """
 
 from collections.abc import Iterable, Mapping
@@ -22,6 +25,7 @@ from nyl.github.context import WORKFLOW_DISPATCH, ActionsContext
 
 _APPROVED = "approved"
 _WAIT_TIMER = "github-actions[bot]"
+"""The account under which the history lists the approval by an environment's wait timer."""
 _TIMEOUT_SECONDS = 30.0
 _READ_HISTORY = Asked("read the run's review history", "actions: read")
 
@@ -35,7 +39,7 @@ class Review(Struct, frozen=True):
 
 
 class Reviewers(Struct, frozen=True):
-    """The approvers' names. `doubt` explains why they are missing or ambiguous, if applicable."""
+    """The approvers' names. If they are missing or ambiguous, `doubt` is the reason, for a warning."""
 
     names: tuple[str, ...] = ()
     doubt: str = ""
@@ -50,7 +54,7 @@ class ReviewLookup(Struct, frozen=True):
     seconds: float = _TIMEOUT_SECONDS
 
     def __call__(self, question: ApproverQuery) -> Approver | None:
-        """Return the reviewers of the GitHub environment with the same name, or else who started a manual run."""
+        """Return who approved the GitHub environment named like nyl's environment, or else who started a manual run."""
         if names := self._reviewers(question):
             return Approver(names, self.context.run_url, ApproverIdentity.VERIFIED)
         if self._manual_run_actors:
@@ -73,6 +77,7 @@ class ReviewLookup(Struct, frozen=True):
         approvers = reviewers(history, question.environment, self.context.attempt)
         if approvers.doubt:
             self._warn(question, approvers.doubt, "check the reviews on the workflow run's page", approvers.names)
+        # If no person approved a manual run, `__call__` records the users who started it rather than a bot.
         if self._manual_run_actors and not is_reviewed(history, question.environment):
             return ()
         return approvers.names
@@ -109,7 +114,7 @@ def review_history(github: GitHub, context: ActionsContext) -> list[Review]:
 
 
 def reviewers(history: Iterable[Review], environment: str, attempt: int) -> Reviewers:
-    """Return the approvers of an environment for a run attempt."""
+    """Return each user who approved the environment once, in order. `attempt` is 1 unless the run is a re-run."""
     approved = _approvals(history, environment)
     names = tuple(dict.fromkeys(review.user for review in approved if review.user is not None))
     has_deleted_account = any(review.user is None for review in approved)
@@ -127,7 +132,10 @@ def is_reviewed(history: Iterable[Review], environment: str) -> bool:
 
 
 def is_unattended(history: Iterable[Review]) -> bool:
-    """Return whether no job of the run was reviewed. An app may approve for a person, but a wait timer does not."""
+    """Return whether the run has no reviews, for any environment, other than those of wait timers.
+
+    Unlike in `is_reviewed`, a GitHub App's review counts, because the App may have approved on behalf of a person.
+    """
     return all(review.user == _WAIT_TIMER for review in history)
 
 

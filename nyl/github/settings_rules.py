@@ -1,4 +1,15 @@
-"""Compare a repository's settings with those that the generated workflows rely on. All functions are pure."""
+"""Compare a repository's settings with those that the generated workflows rely on. All functions are pure.
+
+For example, if every branch can deploy to the GitHub environment `prod`, every branch can read its secrets. The caller
+reads the settings from GitHub, and passes them to the independent checks here. A setting that the token could not read
+is an `Unread`, and is reported as unchecked.
+
+Several checks take these facts about a nyl environment:
+
+* `production`: it is in the last stage of the deployment order, or is named or labelled as production.
+* `promoted`: it receives its versions by promotion, which is an alternative to required reviewers.
+* `release_branch`: the branch from which it deploys, or None for the default branch.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
@@ -10,6 +21,7 @@ from nyl.core.text import enumerated
 from nyl.github.settings import BranchRule, DeploymentEnvironment, RefPattern, RepositoryFacts, Unread
 
 REQUIRED_CHECK = "Plan"
+"""The status check that the generated workflows report for a pull request."""
 _PATTERN_RULES = {
     "branch_name_pattern": "restricts branch names",
     "commit_message_pattern": "restricts commit messages",
@@ -35,11 +47,13 @@ _PROTECTING_RULES = {
     "deletion": ("deleted", "`Restrict deletions`"),
     "non_fast_forward": ("force-pushed", "`Block force pushes`"),
 }
+"""The rules that protect a state branch's history: what can happen without each rule, and its label on GitHub."""
 _PROMOTE = "promote to it (see docs/integrations/github-setups.md#without-required-reviewers)"
 _BRANCHES = "{branches}"
 """Stands for the affected branches in a message until all of them are known."""
 
 Rules = Sequence[BranchRule] | Unread
+"""A branch's rules from one source: either the rulesets or the classic branch protection."""
 
 
 def unchecked(unread: Unread) -> Diagnostic:
@@ -57,7 +71,10 @@ def missing_features(repository: RepositoryFacts) -> Diagnostic:
 
 
 def trigger_problems(repository: RepositoryFacts, branch: str | None, remote: str) -> Iterator[Diagnostic]:
-    """Check that the workflows run for the default branch, which may have been renamed. None means no workflows."""
+    """Check that the workflows run for the default branch, which may have been renamed.
+
+    `branch` is the branch that triggers the workflows, or None if there are no workflows.
+    """
     if branch not in (None, repository.default_branch):
         yield _problem(
             f"The workflows run for {branch}, but the default branch is {repository.default_branch}.",
@@ -84,11 +101,12 @@ def missing_environment(
 def reviewer_problems(
     repository: RepositoryFacts, environment: DeploymentEnvironment, *, promoted: bool
 ) -> Iterator[Diagnostic]:
-    """Check a production environment's reviewers. Most plans do not offer them for private repositories."""
+    """Check a production environment's reviewers. In a private repository, they need GitHub Enterprise."""
     name = environment.name
     where = _environment_page(repository, environment)
     rule = next((rule for rule in environment.protection_rules if rule.reviewers), None)
     if rule is None and promoted:
+        # A promotion takes the place of reviewers, whom a sole owner or a private repository may not have.
         return
     if rule is None:
         yield Diagnostic(
@@ -123,7 +141,10 @@ def branch_limit_problems(
     production: bool,
     release_branch: str | None = None,
 ) -> Iterator[Diagnostic]:
-    """Check that an environment's branch can deploy, and for production no other. `patterns` is None without a list."""
+    """Check that the environment's branch can deploy to it, and that no other ref can deploy to production.
+
+    `patterns` are the environment's `Selected branches and tags`, or None if that option is not chosen.
+    """
     name = environment.name
     where = _environment_page(repository, environment)
     branch = release_branch or repository.default_branch
@@ -164,7 +185,7 @@ def preview_problems(repository: RepositoryFacts, environment: DeploymentEnviron
 
 
 def required_check_problems(repository: RepositoryFacts, branch: str, sources: Sequence[Rules]) -> list[Diagnostic]:
-    """Check that a ruleset or the classic protection of a branch that deploys requires the plan."""
+    """Check that a ruleset or the classic protection makes `REQUIRED_CHECK` required on a branch that deploys."""
     rules, unread = _split(sources)
     if any(REQUIRED_CHECK in rule.checks for rule in rules):
         return []
@@ -190,7 +211,7 @@ def state_branch_problems(
     affected: dict[Diagnostic, list[str]] = {}
     for branch, sources in branches.items():
         rules, unread = _split(sources)
-        # GitHub matches a final `**` like `*`, which stops at a slash.
+        # `nyl/**` would miss nested branches: GitHub matches a final `**` like `*`, which stops at a slash.
         pattern = "nyl/**/*" if branch.startswith("nyl/") else branch
         problems = [*unread, *_push_problems(repository, pattern, rules, exempt)]
         missing = [words for name, words in _PROTECTING_RULES.items() if all(rule.type != name for rule in rules)]

@@ -1,4 +1,13 @@
-"""Maintain a checkout without starting Git: write its `.git` directory, and scan it to detect changes."""
+"""Detect what a unit changed in a checkout, and write the checkout's `.git` directory, without starting Git.
+
+nyl runs units in temporary checkouts, which it reuses. If a script edits `main.tf` or runs `git tag`, the checkout must
+be reset before the next unit runs in it. This module has the tools for that reset:
+
+* For the files, `index_stamps` returns their metadata as Git checked them out, and `scan` returns their metadata now.
+  The caller deletes the paths that differ with `remove`, has Git restore them, and then calls `next_file_time`.
+* For `.git`, `ref_snapshot` reads the refs of the real repository for a `Clone`. `GitDirectory` writes that `Clone` as
+  a `.git` directory, so that a script's Git commands work as they do in a clone.
+"""
 
 import hashlib
 import json
@@ -25,13 +34,15 @@ from nyl.git.local_refs import list_refs
 from nyl.git.repository import Repository
 
 TICK_NS = 20_000_000
-"""Changes within one kernel clock tick can have identical timestamps."""
+"""One tick of the kernel's clock. Two changes to a file within a tick can have identical timestamps."""
 
 _COARSE_TICK_NS = 2_100_000_000
+"""The tick that is assumed for a file system whose timestamps are whole seconds."""
 _SECOND_NS = 1_000_000_000
 _MILLISECOND_NS = 1_000_000
 
 _INDEX_HEADER = struct.Struct(">8sI")
+"""The signature and version of Git's index, then its number of entries."""
 _INDEX_VERSIONS = (b"DIRC\0\0\0\2", b"DIRC\0\0\0\3")
 _INDEX_ENTRY = struct.Struct(">4I4x2I8xI")
 """The seconds and nanoseconds of an entry's ctime and mtime, then its inode, mode and size. See gitformat-index(5)."""
@@ -44,6 +55,7 @@ _GITLINK = 0o160000
 _NAMESPACES = ("refs/heads/", "refs/tags/", "refs/remotes/")
 _FETCHED = "refs/nyl-fetched/"
 _FETCHED_TAG = re.compile(rf"{_FETCHED}[^/]+/(refs/tags/.+)")
+"""A tag that nyl fetched into its private namespace, such as `refs/nyl-fetched/<digest>/refs/tags/v1`."""
 _SYMBOLIC = "ref: "
 _CONFIG = (
     "[core]\n\tbare = false\n\tautocrlf = false\n\tfsmonitor = false\n[gc]\n\tauto = 0\n[submodule]\n\tactive = .\n"
@@ -56,7 +68,10 @@ _ORIGIN = """[remote "origin"]
 
 
 class Stamp(NamedTuple):
-    """A path's file system metadata. Directories record only their mode, since their times follow their contents."""
+    """A path's file system metadata. `modified` is its mtime and `changed` its ctime, in nanoseconds.
+
+    A directory's stamp has only the mode, because its times change whenever an entry is added or removed.
+    """
 
     mode: int
     size: int = 0
@@ -73,7 +88,7 @@ class Stamp(NamedTuple):
 
     @property
     def indexed(self) -> "Stamp":
-        """The part that Git's index records. New permissions show in `changed`."""
+        """The stamp in the form of `index_stamps`. It omits the permissions, but `chmod` also updates the ctime."""
         return Stamp(stat.S_IFMT(self.mode), self.size & _UINT32, self.modified, self.changed, self.inode & _UINT32)
 
     @property
@@ -83,10 +98,11 @@ class Stamp(NamedTuple):
 
 
 class Scan(Struct, frozen=True):
-    """Metadata by relative path, and digests of recently written files."""
+    """The contents of a directory tree, by relative path."""
 
     stamps: dict[str, Stamp]
     fresh: dict[str, bytes]
+    """The digests of the files that were written within the last tick. Another write might not alter their stamps."""
 
     def packed(self) -> bytes:
         """Compress the scan from hundreds of bytes per path to a few."""
@@ -95,22 +111,28 @@ class Scan(Struct, frozen=True):
 
 
 class Clone(Struct, frozen=True):
-    """A repository in a checkout. `path` is empty for the top-level one, or a submodule's path from the root."""
+    """The description of one repository in a checkout: the top-level repository or a submodule."""
 
     path: str
+    """A submodule's path from the checkout's root, or "" for the top-level repository."""
     repository: Repository
+    """The real repository, which has the objects."""
     commit: str
     url: str | None
+    """The URL of the remote `origin`."""
     files: Mapping[str, str]
     """The contents of HEAD, the refs and the shallow boundary, by path in `.git`."""
     filtered: FilteredFiles | None = None
-    """A submodule's filtered files."""
+    """A submodule's files that pass through a Git filter, such as git-crypt."""
     filter_settings: tuple[tuple[str, str], ...] = ()
-    """The configuration of the filters for a unit's Git commands."""
+    """The names and values of settings such as `filter.git-crypt.smudge`, for a unit's Git commands."""
 
 
 def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -> Scan:
-    """Scan `root` recursively, except the `skipped` relative paths. Pass `file_time` as `now_ns` for digests."""
+    """Return the stamp of every path under `root`, except for the `skipped` relative paths.
+
+    `Scan.fresh` is empty unless `now_ns` is the current time, as `file_time` returns it.
+    """
     stamps: dict[str, Stamp] = {}
     _collect(str(root), "", stamps, skipped)
     has_whole_seconds = all(stamp.changed % _SECOND_NS == 0 for stamp in stamps.values())
@@ -120,7 +142,11 @@ def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -
 
 
 def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
-    """Return `Stamp.indexed` of the files that Git checked out in `folder`, and their directories. Raises OSError."""
+    """Return the stamps that a Git index records for its files, and a stamp for each parent directory.
+
+    `oid_size` is the size of an object ID in bytes. `folder` is the repository's `Clone.path`, which is prepended to
+    each path. Raises OSError.
+    """
     data = index.read_bytes()
     if not data.startswith(_INDEX_VERSIONS):
         raise OSError(f"{index} is not a version 2 or 3 index")
@@ -129,14 +155,17 @@ def index_stamps(index: Path, oid_size: int, folder: str) -> dict[str, Stamp]:
     offset = _INDEX_HEADER.size
     _signature, entry_count = _INDEX_HEADER.unpack_from(data)
     for _ in range(entry_count):
+        # An entry consists of the metadata, the object ID, the flags and the path.
         ctime, ctime_ns, mtime, mtime_ns, inode, mode, size = _INDEX_ENTRY.unpack_from(data, offset)
         flags_start = offset + _INDEX_ENTRY.size + oid_size
         path_start = flags_start + _INDEX_FLAGS_SIZE * (2 if data[flags_start] & _EXTENDED else 1)
         path_end = data.index(0, path_start)
+        # One to eight NUL bytes follow the path, so that the entry's size is a multiple of eight.
         offset += (path_end - offset + 8) // 8 * 8
         path = prefix + os.fsdecode(data[path_start:path_end])
         stamp = Stamp(stat.S_IFMT(mode), size, mtime * _SECOND_NS + mtime_ns, ctime * _SECOND_NS + ctime_ns, inode)
         stamps[path] = Stamp(stat.S_IFDIR) if mode == _GITLINK else stamp
+        # Add the parent directories, which the index does not list.
         while (path := path.rpartition("/")[0]) and path not in stamps:
             stamps[path] = Stamp(stat.S_IFDIR)
     return stamps
@@ -149,7 +178,10 @@ def file_time(probe: Path) -> int:
 
 
 def next_file_time(probe: Path) -> int:
-    """Wait until `file_time` advances, and return it. Gives up after one tick if timestamps are coarser than that."""
+    """Wait until `file_time` advances, and return it. Files written before the call then have an older ctime.
+
+    The wait ends after `TICK_NS`, even if the file system's timestamps are too coarse to have advanced.
+    """
     start = file_time(probe)
     for _ in range(TICK_NS // _MILLISECOND_NS):
         if file_time(probe) > start:
@@ -159,7 +191,10 @@ def next_file_time(probe: Path) -> int:
 
 
 def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
-    """Return `Clone.files`. HEAD is on the repository's current branch if that is at `commit`, otherwise detached."""
+    """Return the files that give a checkout of `commit` the repository's branches and tags, by path in `.git`.
+
+    HEAD is on the repository's current branch if that branch points to `commit`. Otherwise it is detached.
+    """
     all_refs = _read_refs(repository)
     fetched_tags = {match[1]: value for ref, value in all_refs.items() if (match := _FETCHED_TAG.fullmatch(ref))}
     refs = fetched_tags | {ref: value for ref, value in all_refs.items() if ref.startswith(_NAMESPACES)}
@@ -175,7 +210,11 @@ def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
 
 
 class GitDirectory:
-    """A disposable `.git` directory. It borrows objects, but shares no refs or hooks, and configures only filters."""
+    """A checkout's disposable `.git` directory at `path`. It gets a copy of the Git index file `index`.
+
+    It reads the real repository's objects through `objects/info/alternates`, and shares no refs or hooks with it. Of
+    that repository's configuration, it has only the filters and the remote's URL.
+    """
 
     def __init__(self, path: Path, clone: Clone, index: Path) -> None:
         self._path = path
@@ -184,7 +223,7 @@ class GitDirectory:
         self._written: Scan | None = None
 
     def restore(self) -> bool:
-        """Write the directory unless it is unchanged, and return whether it was written. Raises OSError."""
+        """Write the directory unless it is unchanged since the last call. Return True if written. Raises OSError."""
         if self._path.is_dir() and not self._path.is_symlink() and self._scan() == self._written:
             return False
         if os.path.lexists(self._path):
@@ -202,7 +241,11 @@ class GitDirectory:
         return True
 
     def _include_filters(self) -> str:
-        """Write the filters outside the checkout, which a unit may publish: a command can contain a password."""
+        """Write the filter settings to a file next to `index`, and return the configuration that includes the file.
+
+        The file is outside the checkout, because a filter's command can contain a password and a unit may publish its
+        checkout.
+        """
         if not self._clone.filter_settings:
             return ""
         file = self._index.absolute().with_name("filters")
@@ -224,7 +267,7 @@ def remove(path: Path) -> None:
 
 
 def digest(path: Path) -> bytes:
-    """Return a digest of a file's content or a link's target; a constant for anything else."""
+    """Return the SHA-256 digest of a file, the target of a symlink, or no bytes for any other type."""
     mode = path.lstat().st_mode
     if stat.S_ISLNK(mode):
         return os.fsencode(path.readlink())
@@ -236,7 +279,10 @@ def digest(path: Path) -> bytes:
 
 @contextmanager
 def metadata_outside(checkout: Path) -> Iterator[None]:
-    """Move `.git` to the checkout's parent, where Git finds it but a hash of the checkout's files does not."""
+    """Move `.git` to the checkout's parent directory for the duration of the block, and then delete it.
+
+    Git commands still find it there, but a program that hashes all files in the checkout does not include it.
+    """
     inside = checkout / ".git"
     outside = checkout.parent / ".git"
     if not inside.is_dir():
@@ -271,6 +317,7 @@ def _open_directory(folder: str) -> "os._ScandirIterator[str]":
 
 
 def _read_refs(repository: Repository) -> dict[str, str]:
+    """Return each ref's value: an object ID, or `ref: <target>` for a symbolic ref."""
     common = repository.common_dir
     namespaces = (*_NAMESPACES, _FETCHED)
     if (common / "reftable").is_dir():
