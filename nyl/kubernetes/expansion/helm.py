@@ -96,7 +96,7 @@ class Program:
                 "KUBECONFIG": os.devnull,
                 "GIT_ALLOW_PROTOCOL": "none",
                 **_GO_GC,
-                **self._folders(),
+                **self._storage_variables(),
                 **proxies,
             },
             directory,
@@ -104,10 +104,10 @@ class Program:
 
     def online(self, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> HelmAnswer:
         """Run with the user's credentials, proxies and certificates, and additional `variables`."""
-        own = {"LC_ALL": "C", "KUBECONFIG": os.devnull, **self._folders(), **(variables or {})}
+        own = {"LC_ALL": "C", "KUBECONFIG": os.devnull, **self._storage_variables(), **(variables or {})}
         return self._run(arguments, {**self._environ, **own})
 
-    def _folders(self) -> dict[str, str]:
+    def _storage_variables(self) -> dict[str, str]:
         home = self._scratch / "home"
         return {"HELM_CACHE_HOME": str(home / "cache"), "HELM_DATA_HOME": str(home / "data")}
 
@@ -132,7 +132,7 @@ class Program:
         if result.exit_code and is_asdf_shim(self.name, self._environ["PATH"]):
             # Without the user's HOME, the shim's own error is misleading.
             result = replace(result, start_error="asdf selects no installed version in this directory")
-        return HelmAnswer(result.stdout, _failure(self, result, errors.decode(errors="replace").strip()))
+        return HelmAnswer(result.stdout, _failure_reason(self, result, errors.decode(errors="replace").strip()))
 
 
 class Helm(Program):
@@ -206,7 +206,7 @@ def _query_version(environ: Mapping[str, str], name: str, cancellation: Cancella
         return ""
     with suppress(NylError, OSError), tempfile.TemporaryDirectory(prefix="nyl-version-") as scratch:
         program = Helm({**environ, "PATH": path}, Path(scratch), cancellation)
-        program.name = name
+        program.name = name  # The name is all that selects the executable, so this also runs Kustomize.
         answer = program.offline(["version"])
         version = answer.stdout.decode(errors="replace")
         if not answer.failure and version_number(version):
@@ -220,7 +220,8 @@ def _query_version(environ: Mapping[str, str], name: str, cancellation: Cancella
     return hashlib.sha256(f"{real} {stat.st_size} {stat.st_mtime_ns}".encode()).hexdigest()
 
 
-def _failure(program: Program, result: ToolResult, errors: str) -> str:
+def _failure_reason(program: Program, result: ToolResult, errors: str) -> str:
+    """Return why the program failed, or '' if it succeeded. Raises NylError if it was cancelled or did not start."""
     if result.cancelled:
         raise NylError(
             Code.RUN_CANCELLED, f"The command was cancelled while {program.name} was running.", "run the command again"
@@ -239,7 +240,7 @@ def _failure(program: Program, result: ToolResult, errors: str) -> str:
 
 
 def _parse(text: str, template: Manifest, title: str, warnings: list[Diagnostic] | None) -> list[Manifest]:
-    def warn(key: str, line: int) -> None:
+    def warn_duplicate(key: str, line: int) -> None:
         if warnings is not None:
             source = _source_at(text, line) or f"line {line}"
             problem = f"{title} has the duplicate key {key!r} in {source}; the last value is used"
@@ -253,7 +254,7 @@ def _parse(text: str, template: Manifest, title: str, warnings: list[Diagnostic]
             warnings.append(replace(template.warning(problem, fix), quotes_value=True))
 
     try:
-        parsed = read_manifests(text, title, on_duplicate=warn, reject_sops=True, on_unknown_tag=warn_tag)
+        parsed = read_manifests(text, title, on_duplicate=warn_duplicate, reject_sops=True, on_unknown_tag=warn_tag)
     except SopsEncrypted as error:
         line = error.diagnostic.location.line if error.diagnostic.location else 0
         raise SopsEncrypted(f"{_source_at(text, line) or 'a document'} from {title}", template.location) from None

@@ -10,7 +10,7 @@ import posixpath
 import re
 import tempfile
 import zlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -122,7 +122,7 @@ class KustomizeInput:
         collector = KustomizationFiles(reader)
         directory, files = collector.collect(local_path(path, project_directory))
         self.charts += collector.charts
-        return self._mount(files, "repository", directory)
+        return self._add_files(files, "repository", directory)
 
     def _add_repository(self, url: str) -> str:
         reference = git_reference(url)
@@ -137,14 +137,14 @@ class KustomizeInput:
             return packed(ChartContent(_collect_remote(tree, reference.name)))
 
         try:
-            content = unpacked(self._read(key, fetch))
+            content = unpacked(self._download(key, fetch))
         except ValueError as error:
             fix = "copy the directory into the repository"
             raise NylError(Code.KUSTOMIZE_FAILED, f"{title} cannot be unpacked: {error}.", fix) from None
-        return self._mount(content.files, root, reference.name)
+        return self._add_files(content.files, root, reference.name)
 
-    def _mount(self, files: Mapping[str, bytes], root: str, directory: str) -> str:
-        """Add files under `root`, replacing the URLs in kustomizations with local paths."""
+    def _add_files(self, files: Mapping[str, bytes], root: str, directory: str) -> str:
+        """Add files under `root`, replacing the URLs in kustomizations with local paths. Return `root/directory`."""
         for file, data in files.items():
             path = f"{root}/{file}"
             self.files[path] = data
@@ -167,11 +167,11 @@ class KustomizeInput:
             message = f"the URL of the resource {without_credentials(entry)} contains credentials."
             raise NylError(Code.URL_REFUSED, message, "remove the credentials, or commit the file to the repository")
         self.unpinned_urls.add(entry)
-        data = self._read(f"{MANIFEST}{entry}", lambda: self.downloads.file(entry, f"the file {entry}"))
+        data = self._download(f"{MANIFEST}{entry}", lambda: self.downloads.file(entry, f"the file {entry}"))
         self.files[f"{directory}/{_local_name(entry)}"] = data
         return _local_name(entry)
 
-    def _read(self, key: str, fetch: Callable[[], bytes]) -> bytes:
+    def _download(self, key: str, fetch: Callable[[], bytes]) -> bytes:
         data = self.store.read(key, fetch)
         self.artifacts[key] = hashlib.sha256(data).hexdigest()
         return data
@@ -212,13 +212,7 @@ def apply_patches(
             patch = _parse_patch(entry["patch"], field)
             matched = [index for index, item in objects.items() if _matches(item.value, entry["target"], namespace)]
             if not matched:
-                kind = {"kind": entry["target"].get("kind", ".*")}
-                similar = (
-                    item.value.get("metadata") or {}
-                    for item in objects.values()
-                    if _matches(item.value, kind, namespace)
-                )
-                names = enumerated(metadata["name"] for metadata in similar if "name" in metadata)
+                names = _names_of_kind(objects.values(), entry["target"].get("kind", ".*"), namespace)
                 raise ValueError("its target matches no object" + (f" (found: {names})" if names else ""))
             if isinstance(patch, dict) and patch.get("$patch") == "delete":
                 for index in matched:
@@ -232,6 +226,13 @@ def apply_patches(
             provenance = (*objects[index].provenance, f"patched by {field}")
             objects[index] = replace(objects[index], value=value, provenance=provenance)
     return list(objects.values())
+
+
+def _names_of_kind(manifests: Iterable[Manifest], kind: str, namespace: str) -> str:
+    similar = (
+        item.value.get("metadata") or {} for item in manifests if _matches(item.value, {"kind": kind}, namespace)
+    )
+    return enumerated(metadata["name"] for metadata in similar if "name" in metadata)
 
 
 def _collect_remote(tree: WholeTree, directory: str) -> dict[str, bytes]:

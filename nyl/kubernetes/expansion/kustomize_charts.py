@@ -76,15 +76,20 @@ class KustomizeCharts:
         for name, script in _SCRIPTS.items():
             (folder / name).write_text(script, "utf-8")
         request = folder / "request"
-        while (result := self._run(run, folder, 0)).failure and request.exists():
+        result = self._run(run, folder, variant=0)
+        while result.failure and request.exists():
             command, *arguments = os.fsdecode(request.read_bytes()).split("\0")[:-1]
             request.unlink()
             if command == "pull":
                 self._answer_pull(arguments, root)
             else:
-                call = self._call(arguments, folder, root)
+                call = self._template_call(arguments, folder, root)
                 self.renders.append((call, self._render(call)))
-        for variant in range(1, 0 if result.failure else max((len(outputs) for _, outputs in self.renders), default=0)):
+            result = self._run(run, folder, variant=0)
+        if result.failure:
+            return result
+        most_outputs = max((len(outputs) for _, outputs in self.renders), default=0)
+        for variant in range(1, most_outputs):
             self.variants.append(self._run(run, folder, variant).stdout or result.stdout)
         return result
 
@@ -97,7 +102,7 @@ class KustomizeCharts:
     def _answer_pull(self, arguments: Sequence[str], root: Path) -> None:
         [name], options = _parse(arguments, 1)
         repository = "".join(options["--repo"])
-        if not repository:
+        if not repository:  # An OCI chart is one argument, such as `oci://example.com/charts/web`.
             repository, _, name = name.rpartition("/")
         if not repository.startswith(PULLED_SCHEMES):
             raise ValueError(f"the `repo` of the chart {name} must be an https:// or oci:// URL")
@@ -106,24 +111,28 @@ class KustomizeCharts:
         self._pull(reference).write(directory)
         self._references[directory] = str(reference)
 
-    def _call(self, arguments: Sequence[str], folder: Path, root: Path) -> ChartCall:
+    def _template_call(self, arguments: Sequence[str], folder: Path, root: Path) -> ChartCall:
         [release, chart], options = _parse(arguments, 2)
         directory = _inside(root, chart)
         paths = sorted(path for path in directory.rglob("*") if path.is_file())
-        names = ["valuesFile", *(str(_inside(root, path).name) for path in options["-f"][1:])]
+        additional_names = [_inside(root, path).name for path in options["-f"][1:]]
+        files = {path.relative_to(directory).as_posix(): path.read_bytes() for path in paths}
+        value_files = tuple(
+            ValueFile(name, (folder / f"values-{index}").read_bytes())
+            for index, name in enumerate(["valuesFile", *additional_names])
+        )
         switches = [switch for switch in _SWITCHES if options[switch]]
+        name_templates = [f"--name-template={template}" for template in options["--name-template"]]
         return replace(
             self._defaults,
-            content=ChartContent({path.relative_to(directory).as_posix(): path.read_bytes() for path in paths}),
+            content=ChartContent(files),
             reference=self._references.get(directory, directory.name),
             release=release,
             namespace="".join(options["--namespace"]) or "default",
             kube_version="".join(options["--kube-version"]) or self._defaults.kube_version,
             api_versions=tuple(options["--api-versions"]) or self._defaults.api_versions,
-            value_files=tuple(
-                ValueFile(name, (folder / f"values-{index}").read_bytes()) for index, name in enumerate(names)
-            ),
-            options=(*switches, *(f"--name-template={template}" for template in options["--name-template"])),
+            value_files=value_files,
+            options=(*switches, *name_templates),
         )
 
 

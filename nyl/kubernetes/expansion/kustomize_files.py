@@ -68,9 +68,8 @@ class KustomizationFiles:
 
     def has_kustomization(self, directory: str) -> bool:
         """Check for a kustomization file, without following symlinks in `directory`."""
-        return (
-            not self.reader.listing(directory).keys().isdisjoint(posixpath.join(directory, name) for name in FILE_NAMES)
-        )
+        listing = self.reader.listing(directory)
+        return any(posixpath.join(directory, name) in listing for name in FILE_NAMES)
 
     def files_of(self, directory: str) -> dict[str, bytes]:
         """Read a kustomization that has not been read yet. Kustomize reports cycles."""
@@ -81,12 +80,12 @@ class KustomizationFiles:
 
 
 class _Kustomization:
-    def __init__(self, build: KustomizationFiles, directory: str) -> None:
-        self._build = build
-        self._reader = build.reader
+    def __init__(self, collector: KustomizationFiles, directory: str) -> None:
+        self._collector = collector
+        self._reader = collector.reader
         self._directory = directory
-        self._listing = build.reader.listing(directory)
-        self._links = tuple(f"{path}/" for path, entry in self._listing.items() if entry.is_symlink)
+        self._listing = collector.reader.listing(directory)
+        self._link_prefixes = tuple(f"{path}/" for path, entry in self._listing.items() if entry.is_symlink)
         self._title = f"the kustomization in /{directory}"
         self._files: dict[str, bytes] = {}
 
@@ -97,7 +96,7 @@ class _Kustomization:
             tree = self._reader.tree.name
             message = f"/{self._directory} is not a directory with a kustomization.yaml, or a file, in {tree}."
             raise NylError(Code.KUSTOMIZE_FAILED, message, "correct the path; files that Git ignores are not read")
-        file = min(self._files)
+        file = min(self._files)  # So far, there are only the files of `FILE_NAMES`.
         document = parse_kustomization(self._files[file], file)
         self._add_mentioned(document)
         for chart, home in _charts(document):
@@ -105,17 +104,18 @@ class _Kustomization:
         rewritten = self._relocate(document)
         for name in RESOURCE_FIELDS:
             entries = resource_entries(document, name)
-            if (added := [self._add_resource(entry, name in _PLUGIN_FIELDS) for entry in entries]) != entries:
-                rewritten[name] = added
+            new_entries = [self._add_resource(entry, is_plugin=name in _PLUGIN_FIELDS) for entry in entries]
+            if new_entries != entries:
+                rewritten[name] = new_entries
         if rewritten != document:
-            self._build.rewritten[file] = _encode([rewritten]).encode()
+            self._collector.rewritten[file] = _encode([rewritten]).encode()
         return self._files
 
     def _add_mentioned(self, value: Any) -> None:
         """Add the files that any string names as `path` or `key=path`. This covers every field that takes a file."""
         names = {name for text in strings_in(value) for name in (text, text.partition("=")[2]) if name}
         paths = sorted({posixpath.normpath(posixpath.join(self._directory, name)) for name in names})
-        linked = [path for path in paths if f"{path}/".startswith(self._links)]
+        linked = [path for path in paths if f"{path}/".startswith(self._link_prefixes)]
         direct = {path: self._listing[path] for path in paths if path in self._listing and path not in linked}
         self._files |= self._reader.files(direct, self._title)
         self._files |= {path: data for path in linked if (data := self._reader.file(path, self._title)) is not None}
@@ -124,36 +124,44 @@ class _Kustomization:
         """Add a file, directory or inline configuration, and return the entry that refers to it in the build."""
         if REMOTE.match(entry):
             return entry
-        if "\n" in entry or entry.startswith("{"):
-            return (self._add_plugin_files(entry.encode()) if is_plugin else None) or entry
-        path = local_path(entry, self._directory)
-        is_file = path in self._files and not self._is_outside(entry)
-        if not is_file and not self._build.has_kustomization(path):
-            entry = self._copy_outside_file(entry)
-            path = local_path(entry, self._directory)
-            is_file = path in self._files
-            if not is_file:
-                # Kustomize resolves a base's own references from its real directory.
-                path = self._reader.resolve(path)
-                entry = posixpath.relpath(f"/{path}", f"/{self._directory}")
-        added = {path: self._files[path]} if is_file else self._build.files_of(path)
-        self._files |= added
-        for file, data in added.items() if is_plugin else ():
-            if (text := self._add_plugin_files(data)) is not None:
-                self._build.rewritten[file] = text.encode()
+        is_inline = "\n" in entry or entry.startswith("{")
+        if is_inline:
+            rewritten = self._add_plugin_files(entry.encode()) if is_plugin else None
+            return rewritten or entry
+        entry, files = self._read_resource(entry)
+        self._files |= files
+        if is_plugin:
+            for file, data in files.items():
+                if (text := self._add_plugin_files(data)) is not None:
+                    self._collector.rewritten[file] = text.encode()
         return entry
+
+    def _read_resource(self, entry: str) -> tuple[str, dict[str, bytes]]:
+        """Return the entry to use in the build for a local file or base, and its files."""
+        path = local_path(entry, self._directory)
+        if path in self._files and not self._is_outside(entry):
+            return entry, {path: self._files[path]}
+        if self._collector.has_kustomization(path):
+            return entry, self._collector.files_of(path)
+        entry = self._copy_outside_file(entry)
+        path = local_path(entry, self._directory)
+        if path in self._files:
+            return entry, {path: self._files[path]}
+        # Kustomize resolves a base's own references from its real directory.
+        real = self._reader.resolve(path)
+        return posixpath.relpath(f"/{real}", f"/{self._directory}"), self._collector.files_of(real)
 
     def _add_plugin_files(self, data: bytes) -> str | None:
         """Add the files that plugin configurations use. Return the new text if a reference had to change."""
         documents: list[Any] = []
-        with suppress(NylError):
+        with suppress(NylError):  # A file that is not YAML is passed to Kustomize unchanged.
             documents = read_values(data, self._title)
         self._add_mentioned(documents)
         rewritten = list(documents)
         for index, document in enumerate(documents):
             if isinstance(document, dict) and document.get("apiVersion") == "builtin":
                 if document.get("kind") == "HelmChartInflationGenerator":
-                    chart = _folded(document)
+                    chart = _lowercase_keys(document)
                     self._add_chart(chart, chart.get("charthome"))
                 rewritten[index] = self._relocate(document)
         return _encode(rewritten) if rewritten != documents else None
@@ -169,8 +177,8 @@ class _Kustomization:
         inner = f"{name}-{version}/{name}" if version and repository else str(name)
         folder = self._reader.resolve(local_path(f"{home}/{inner}", self._directory))
         contents = self._reader.directory(folder, self._reader.listing(folder), f"the chart in {folder}")
-        self._build.charts.append(DeclaredChart(repository, str(name), version, has_local_copy=bool(contents)))
-        copy = local_path(f"{self._inside(home)}/{inner}", self._directory)
+        self._collector.charts.append(DeclaredChart(repository, str(name), version, has_local_copy=bool(contents)))
+        copy = local_path(f"{self._path_of_copy(home)}/{inner}", self._directory)
         self._files |= {posixpath.join(copy, path): data for path, data in contents.items()}
 
     def _relocate(self, value: Any, field: str = "") -> Any:
@@ -180,7 +188,7 @@ class _Kustomization:
         if isinstance(value, dict) and (not field or field in _SECTIONS):
             return {name: self._relocate(item, name.casefold()) for name, item in value.items()}
         if isinstance(value, str) and field == "charthome":
-            return self._inside(value)
+            return self._path_of_copy(value)
         if isinstance(value, str) and field in _FILE_FIELDS:
             key, separator, name = value.rpartition("=") if field == "files" else ("", "", value)
             return f"{key}{separator}{self._copy_outside_file(name)}"
@@ -192,15 +200,15 @@ class _Kustomization:
         data = self._reader.file(local_path(name, self._directory), self._title)
         if data is None:
             return name
-        self._files[posixpath.join(self._directory, self._inside(name))] = data
-        return self._inside(name)
+        self._files[posixpath.join(self._directory, self._path_of_copy(name))] = data
+        return self._path_of_copy(name)
 
     def _is_outside(self, name: str) -> bool:
         path = posixpath.normpath(posixpath.join("root", self._directory, name))
         return not f"{path}/".startswith(posixpath.join("root", self._directory, ""))
 
-    def _inside(self, name: str) -> str:
-        """Return the path of a copy. It keeps the file name, which generators use as a key."""
+    def _path_of_copy(self, name: str) -> str:
+        """Turn `../a.env` into `nyl-parent/a.env`. The file name is kept, because generators use it as a key."""
         if not self._is_outside(name):
             return name
         return "/".join(_PARENT if part in ("..", "") else part for part in posixpath.normpath(name).split("/"))
@@ -208,7 +216,7 @@ class _Kustomization:
 
 def parse_kustomization(data: bytes, file: str) -> dict[str, Any]:
     """Parse a kustomization. Its field names are case-insensitive."""
-    return _folded(next(iter(read_values(data, file)), None))
+    return _lowercase_keys(next(iter(read_values(data, file)), None))
 
 
 def resource_entries(document: Mapping[str, Any], name: str) -> list[str]:
@@ -223,20 +231,23 @@ def resource_entries(document: Mapping[str, Any], name: str) -> list[str]:
 
 def _charts(document: Mapping[str, Any]) -> Iterator[tuple[Mapping[str, Any], Any]]:
     """Yield each chart of a kustomization with its `chartHome`, including those of the deprecated field."""
-    charts, deprecated = (
-        list(map(_folded, entries)) if isinstance(entries := document.get(name), list) else []
-        for name in ("helmcharts", "helmchartinflationgenerator")
-    )
-    home = _folded(document.get("helmglobals")).get("charthome")
+    charts = _mappings_in(document.get("helmcharts"))
+    deprecated = _mappings_in(document.get("helmchartinflationgenerator"))
+    home = _lowercase_keys(document.get("helmglobals")).get("charthome")
     for old in deprecated:
         charts.append(
             {"name": old.get("chartname"), "version": old.get("chartversion"), "repo": old.get("chartrepourl")}
         )
-        home = home if "helmglobals" in document else old.get("charthome") or home
+        if "helmglobals" not in document:
+            home = old.get("charthome") or home
     yield from ((chart, home) for chart in charts)
 
 
-def _folded(value: Any) -> dict[str, Any]:
+def _mappings_in(entries: Any) -> list[dict[str, Any]]:
+    return [_lowercase_keys(entry) for entry in entries] if isinstance(entries, list) else []
+
+
+def _lowercase_keys(value: Any) -> dict[str, Any]:
     return {name.casefold(): item for name, item in value.items()} if isinstance(value, dict) else {}
 
 

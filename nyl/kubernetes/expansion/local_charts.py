@@ -29,7 +29,10 @@ CHART_FILE = "Chart.yaml"
 MOST_BYTES = 100 * 1024 * 1024
 MOST_FILES = 20_000
 ARCHIVES = (".tgz", ".tar.gz")
-_TAR = b"ustar"
+_TAR_MAGIC = b"ustar"
+_TAR_MAGIC_OFFSET = 257
+_GZIP_FORMAT = 31
+"""The value of zlib's `wbits` that selects gzip."""
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 
 
@@ -78,7 +81,8 @@ def local_chart(reference: ChartReference, project: ExpansionProject) -> FoundCh
     found = _find_chart(reader, candidates)
     if found is None:
         raise _missing(reference, project, candidates)
-    return FoundChart(found[1], reader.sources, frozenset(reader.folders), directory=found[0], links=reader.links)
+    directory, content = found
+    return FoundChart(content, reader.sources, frozenset(reader.folders), directory=directory, links=reader.links)
 
 
 def git_chart(git: GitFiles, reference: ChartReference, title: str) -> ChartContent:
@@ -92,7 +96,8 @@ def git_chart(git: GitFiles, reference: ChartReference, title: str) -> ChartCont
     if found is None:
         message = f"{title} was not found: commit {commit} has no {reference.name or '.'}/{CHART_FILE}."
         raise NylError(Code.CHART_MISSING, message, "set `name` to the chart's directory in the repository")
-    return found[1]
+    _directory, content = found
+    return content
 
 
 def unpack_chart(data: bytes, title: str) -> ChartContent:
@@ -119,7 +124,7 @@ def unpacked(archive: bytes) -> ChartContent:
             for member in opened:
                 if member.isdir():
                     continue
-                _check(member)
+                _check_member(member)
                 size += member.size
                 if size > MOST_BYTES:
                     raise _too_large()
@@ -140,7 +145,7 @@ def packed(content: ChartContent) -> bytes:
 
 def packed_subchart(content: ChartContent) -> bytes:
     """Pack a chart as a `.tgz`, keeping the order of its files, which determines the order of its CRDs."""
-    return zlib.compress(_tar(content.files.items()), 0, wbits=31)
+    return zlib.compress(_tar(content.files.items()), level=0, wbits=_GZIP_FORMAT)
 
 
 def chart_below(
@@ -173,16 +178,25 @@ def _candidates(reference: ChartReference, project: ExpansionProject) -> list[st
 
 def _find_chart(reader: TreeReader, candidates: list[str]) -> tuple[str, ChartContent] | None:
     """Return the first candidate that is a chart. One behind a symlink counts only if there is no other."""
-    for follows_links in (False, True):
-        for path in candidates:
-            folder = reader.resolve(path) if follows_links else path
-            entries = reader.listing(folder)
-            if f"{folder}/{CHART_FILE}".lstrip("/") in entries:
-                return path, chart_below(reader.tree, folder, entries, reader)[0]
-            title = f"the chart {path}"
-            if follows_links and path.endswith(ARCHIVES) and (archive := reader.file(folder, title)) is not None:
-                return path, unpack_chart(archive, title)
+    for path in candidates:
+        if (content := _chart_directory(reader, path)) is not None:
+            return path, content
+    for path in candidates:
+        real = reader.resolve(path)
+        if (content := _chart_directory(reader, real)) is not None:
+            return path, content
+        title = f"the chart {path}"
+        if path.endswith(ARCHIVES) and (archive := reader.file(real, title)) is not None:
+            return path, unpack_chart(archive, title)
     return None
+
+
+def _chart_directory(reader: TreeReader, folder: str) -> ChartContent | None:
+    entries = reader.listing(folder)
+    if f"{folder}/{CHART_FILE}".lstrip("/") not in entries:
+        return None
+    content, _digests = chart_below(reader.tree, folder, entries, reader)
+    return content
 
 
 def _missing(reference: ChartReference, project: ExpansionProject, candidates: list[str]) -> NylError:
@@ -194,9 +208,9 @@ def _missing(reference: ChartReference, project: ExpansionProject, candidates: l
 
 
 def _decompress(archive: bytes) -> bytes:
-    if archive[257:262] == _TAR:
+    if archive.startswith(_TAR_MAGIC, _TAR_MAGIC_OFFSET):
         return archive
-    engine = zlib.decompressobj(wbits=31)
+    engine = zlib.decompressobj(wbits=_GZIP_FORMAT)
     try:
         data = engine.decompress(archive, MOST_BYTES + 1)
     except zlib.error as error:
@@ -212,7 +226,7 @@ def _too_large() -> ValueError:
     return ValueError(f"it is larger than {MOST_BYTES // 1024**2} MiB when unpacked")
 
 
-def _check(member: tarfile.TarInfo) -> None:
+def _check_member(member: tarfile.TarInfo) -> None:
     if not member.isreg() or member.issparse():
         raise ValueError(f"it contains {member.name}, which is not a regular file")
     parts = member.name.split("/")

@@ -82,12 +82,12 @@ class ExpandedRelease(Struct, frozen=True):
 class ChartOrigin(StrEnum):
     """Where a chart comes from."""
 
-    LOCAL = "local"
-    SEARCHED = "searched"
-    COMPONENT = "component"
-    GIT = "git"
-    OCI = "oci"
-    REPOSITORY = "repository"
+    LOCAL = "local"  # ./charts/web
+    SEARCHED = "searched"  # web, looked up in `helm_chart_search_paths`
+    COMPONENT = "component"  # example.com/v1/Web, looked up in `components_search_paths`
+    GIT = "git"  # git+https://example.com/charts.git#charts/web@v1
+    OCI = "oci"  # oci://example.com/charts/web@1.2.3
+    REPOSITORY = "repository"  # https://charts.example.com#web@1.2.3
 
 
 class ChartReference(Struct, frozen=True):
@@ -174,12 +174,12 @@ def expandable(manifest: Manifest, aliases: Mapping[str, str]) -> Use | None:
     if api == _COMPONENT_API:
         return _component(manifest, manifest.value, kind)
     if api != _BUNDLE_API:
-        _check_version(manifest, api, kind)
+        _reject_unsupported_api(manifest, api, kind)
         return None
     if kind == "HelmChart":
         return _helm_chart(manifest)
     if kind == "Kustomize":
-        _check(manifest, manifest.value, kind, kind)
+        _check_schema(manifest, manifest.value, kind, kind)
         spec = manifest.value["spec"]
         return KustomizeUse(f"{kind} {manifest.identity.name}", spec["path"], spec.get("patches", ()))
     if kind == "RemoteManifest":
@@ -224,13 +224,11 @@ def component_reference(kind: str, location: Location | None = None) -> ChartRef
             raise _malformed(message, "write a kind such as `example.com/v1/Web`", location)
         return ChartReference(ChartOrigin.COMPONENT, kind)
     base, _, fragment = kind.partition("#")
-    tail = fragment or base
-    unpinned = _DIGEST.sub("", tail)
-    at = tail.rfind("@", 0, len(unpinned) if "@" in unpinned.rpartition("/")[2] else None)
-    if at <= tail.rfind("/"):
-        at = len(tail)  # an @ before the last slash belongs to a host or a directory
-    tail, version = tail[:at], tail[at + 1 :]
-    base, name = (base, tail) if fragment else (tail, "")
+    if fragment:
+        name, version = _split_version(fragment)
+    else:
+        name = ""
+        base, version = _split_version(base)
     return chart_reference(base, name or None, version or None, location)
 
 
@@ -244,15 +242,25 @@ def is_single_version(version: str) -> bool:
     return _VERSION.fullmatch(version) is not None
 
 
+def _split_version(text: str) -> tuple[str, str]:
+    """Split `web@1.2.3`, `web@sha256:…` or `web@1.2.3@sha256:…` after `web`. A missing version is ''."""
+    without_digest = _DIGEST.sub("", text)
+    has_tag = "@" in without_digest.rpartition("/")[2]
+    at = without_digest.rfind("@") if has_tag else text.rfind("@")
+    if at <= text.rfind("/"):
+        return text, ""
+    return text[:at], text[at + 1 :]
+
+
 def _component(manifest: Manifest, value: Mapping[str, Any], kind: str) -> ChartUse:
-    _check(manifest, value, "Component", f"Component {kind}")
+    _check_schema(manifest, value, "Component", f"Component {kind}")
     metadata = value["metadata"]
     reference = component_reference(value["kind"], manifest.location)
     title = f"Component {kind} {metadata['name']}"
     return ChartUse(title, reference, metadata["name"], metadata.get("namespace"), value.get("spec", {}))
 
 
-def _check(manifest: Manifest, value: Mapping[str, Any], schema: str, title: str) -> None:
+def _check_schema(manifest: Manifest, value: Mapping[str, Any], schema: str, title: str) -> None:
     problems = _validator(schema).problems(value)
     if not problems:
         return
@@ -268,7 +276,7 @@ def _validator(schema: str) -> Validator:
     return Validator(resource_schema(schema))
 
 
-def _check_version(manifest: Manifest, api: str, kind: str) -> None:
+def _reject_unsupported_api(manifest: Manifest, api: str, kind: str) -> None:
     supported = _OWN_GROUPS.get(api.partition("/")[0])
     if supported is None:
         return
@@ -279,7 +287,7 @@ def _check_version(manifest: Manifest, api: str, kind: str) -> None:
 
 def _helm_chart(manifest: Manifest) -> ChartUse:
     value = manifest.value
-    _check(manifest, value, "HelmChart", "HelmChart")
+    _check_schema(manifest, value, "HelmChart", "HelmChart")
     metadata = value["metadata"]
     spec = value["spec"]
     chart = spec["chart"]
@@ -300,7 +308,7 @@ def _helm_chart(manifest: Manifest) -> ChartUse:
 
 def _remote(manifest: Manifest) -> RemoteUse:
     value = manifest.value
-    _check(manifest, value, "RemoteManifest", "RemoteManifest")
+    _check_schema(manifest, value, "RemoteManifest", "RemoteManifest")
     spec = value["spec"]
     if without_credentials(spec["url"]) != spec["url"]:
         location = manifest.location

@@ -48,7 +48,7 @@ class TreeReader:
                 resolved = posixpath.dirname(resolved)
                 continue
             current = posixpath.join(resolved, part)
-            target = self._target(current)
+            target = self._look_up_link(current)
             if not target:
                 resolved = current
                 continue
@@ -78,25 +78,26 @@ class TreeReader:
         self, folder: str, entries: Mapping[str, TreeEntry], title: str, parents: tuple[str, ...] = ()
     ) -> dict[str, bytes]:
         """Read a directory's listing, and return the contents by relative path. Symlinks become copies."""
-        skip = len(folder) + 1 if folder else 0
+        prefix_length = len(folder) + 1 if folder else 0
         regular = self.files({path: entry for path, entry in entries.items() if not entry.is_symlink}, title)
-        contents = {path[skip:]: data for path, data in regular.items()}
+        contents = {path[prefix_length:]: data for path, data in regular.items()}
         for link in (path for path, entry in entries.items() if entry.is_symlink):
             if link in parents:
                 raise _link_error(link, "is part of a loop")
             target = self.resolve(link)
             if (data := self.file(target, title)) is not None:
-                contents[link[skip:]] = data
+                contents[link[prefix_length:]] = data
             elif listing := self.listing(target):
                 inner = self.directory(target, listing, title, (*parents, link))
-                contents.update({f"{link[skip:]}/{path}": data for path, data in inner.items()})
+                contents.update({f"{link[prefix_length:]}/{path}": data for path, data in inner.items()})
             else:
                 raise _link_error(link, f"points to {target}, which is missing or ignored by Git")
             if len(contents) > _MAX_FILES:
                 raise _link_error(link, f"gives {title} more than {_MAX_FILES:,} files")
         return contents
 
-    def _target(self, path: str) -> str:
+    def _look_up_link(self, path: str) -> str:
+        """Return a symlink's target, or '' for any other path, and record the lookup in `links`."""
         entry = self.tree.entry(path)
         if entry is not None and entry.is_submodule:
             message = f"{path} is a submodule, whose files are not read."

@@ -178,7 +178,7 @@ class BindingParser:
         self, releases: Mapping[ReleaseAddress, ReleaseDocument], disabled_groups: Collection[str]
     ) -> Iterator[Binding]:
         """Yield the valid bindings, skipping disabled groups."""
-        for key, written in self.context.target.release_inputs.items():
+        for key, raw_bindings in self.context.target.release_inputs.items():
             group, _, name = key.partition("/")
             if group in disabled_groups:
                 continue
@@ -191,7 +191,7 @@ class BindingParser:
                 fix = "remove the key, or declare the inputs in the Release's `spec.inputs`"
                 self.problems.add(self.context.error(Code.INPUT_BINDING, join(ROOT, key), sentence, fix))
             else:
-                yield from self.release_bindings(address, release, written)
+                yield from self.release_bindings(address, release, raw_bindings)
 
     def release_bindings(
         self, address: ReleaseAddress, release: ReleaseDocument, written: Mapping[str, Any]

@@ -24,9 +24,9 @@ from nyl.kubernetes.model.tree import fold_path
 from nyl.project.files.paths import ancestor_directories
 from nyl.project.resources import spellings
 
-_CATALOG = "_nyl"
+_NYL_DIRECTORY = "_nyl"
 _MAX_NAME_BYTES = 255
-_UNSAFE = re.compile(r"[\x00-\x1f\x7f\\]")
+_CONTROL_OR_BACKSLASH = re.compile(r"[\x00-\x1f\x7f\\]")
 
 
 def check_statically(
@@ -51,11 +51,11 @@ def check_statically(
 def check_bindings(context: BindingContext, bindings: Sequence[Binding]) -> Iterator[NylError]:
     """Yield errors for invalid state file paths, conflicting carry files and locks on the target's publication."""
     synced = SyncedFolders(context.synced_folders)
-    carried: dict[str, tuple[Binding, FromPublication]] = {}
+    first_by_path: dict[str, tuple[Binding, FromPublication]] = {}
     for binding in bindings:
         source = binding.source
         if isinstance(source, FromGit) and _is_own_publication(context, source):
-            yield _own_publication(context, binding)
+            yield _own_publication_error(context, binding)
         if not isinstance(source, FromPublication):
             continue
         problem = synced.problem(source.path)
@@ -63,9 +63,9 @@ def check_bindings(context: BindingContext, bindings: Sequence[Binding]) -> Iter
             place = join(binding.place, "fromPublication", "path")
             fix = "use a relative path outside the synced directories, such as `state/images.json`"
             yield context.error(Code.STATE_PATH, place, f"is invalid: {source.path} {problem}.", fix)
-        first, known = carried.setdefault(source.path, (binding, source))
-        if _carried(known) != _carried(source):
-            yield _carry_conflict(context, (first, known), (binding, source))
+        first, first_source = first_by_path.setdefault(source.path, (binding, source))
+        if _carry_path(first_source) != _carry_path(source):
+            yield _carry_conflict_error(context, first, first_source, binding, source)
 
 
 class SyncedFolders:
@@ -73,9 +73,9 @@ class SyncedFolders:
 
     def __init__(self, folders: Iterable[str]) -> None:
         self._folders = {fold_path(folder): folder for folder in sorted(folders, reverse=True)}
-        self._folders[fold_path(_CATALOG)] = _CATALOG
-        self._above = {
-            above: self._folders[folder] for folder in self._folders for above in ancestor_directories(folder)
+        self._folders[fold_path(_NYL_DIRECTORY)] = _NYL_DIRECTORY
+        self._by_ancestor = {
+            ancestor: folder for key, folder in self._folders.items() for ancestor in ancestor_directories(key)
         }
 
     def problem(self, path: str) -> str | None:
@@ -86,14 +86,17 @@ class SyncedFolders:
         parts = path.split("/")
         if path.startswith("/") or any(part in ("", ".", "..") for part in parts):
             return "is not a path under the target's `pathPrefix`"
-        if any(part.lower() == ".git" or len(part.encode()) > _MAX_NAME_BYTES for part in parts) or _UNSAFE.search(
-            path
-        ):
+        has_invalid_name = any(part.lower() == ".git" or len(part.encode()) > _MAX_NAME_BYTES for part in parts)
+        if has_invalid_name or _CONTROL_OR_BACKSLASH.search(path):
             return "is not a portable Git path"
-        wanted = fold_path(path)
-        inside = (self._folders.get(parent) for parent in (*ancestor_directories(wanted), wanted))
-        folder = next((match for match in inside if match is not None), self._above.get(wanted))
+        folder = self._overlapping(fold_path(path))
         return None if folder is None else f"overlaps {folder}, which a generated Application syncs"
+
+    def _overlapping(self, key: str) -> str | None:
+        for candidate in (*ancestor_directories(key), key):
+            if candidate in self._folders:
+                return self._folders[candidate]
+        return self._by_ancestor.get(key)
 
 
 def invalid_input_error(
@@ -147,7 +150,7 @@ def unit_binding_error(context: BindingContext, binding: Binding) -> NylError | 
     return context.error(Code.INPUT_BINDING, binding.place, sentence, fix)
 
 
-def _carried(source: FromPublication) -> str | None:
+def _carry_path(source: FromPublication) -> str | None:
     return None if source.carry is None else posixpath.normpath(source.carry)
 
 
@@ -158,24 +161,25 @@ def _is_own_publication(context: BindingContext, source: FromGit) -> bool:
         return False
     if publication.prefix and not lock.path.startswith(f"{publication.prefix}/"):
         return False
-    own = spellings(publication.repository, context.own_url)
-    return not own.isdisjoint(spellings(lock.repository, context.own_url))
+    publication_urls = spellings(publication.repository, context.own_url)
+    return not publication_urls.isdisjoint(spellings(lock.repository, context.own_url))
 
 
-def _own_publication(context: BindingContext, binding: Binding) -> NylError:
+def _own_publication_error(context: BindingContext, binding: Binding) -> NylError:
     sentence = "locks a file in the target's own publication, so every publish would make the lock stale."
     fix = "use fromPublication, which reads the target's own state"
     return context.error(Code.INPUT_BINDING, join(binding.place, "fromGit"), sentence, fix)
 
 
-def _carry_conflict(
-    context: BindingContext, one: tuple[Binding, FromPublication], other: tuple[Binding, FromPublication]
+def _carry_conflict_error(
+    context: BindingContext, first: Binding, first_source: FromPublication, binding: Binding, source: FromPublication
 ) -> NylError:
-    first, second = (pair[1].carry or "no file" for pair in (one, other))
-    place = context.place(one[0].place)
-    sentence = f"carries {second} to {other[1].path}, but the binding of {one[0]} at {place} carries {first}."
+    first_carry = first_source.carry or "no file"
+    carry = source.carry or "no file"
+    location = context.place(first.place)
+    sentence = f"carries {carry} to {source.path}, but the binding of {first} at {location} carries {first_carry}."
     fix = "use the same `carryFileFromWorktree` in all bindings of this path, or omit it from all of them"
-    return context.error(Code.STATE_PATH, join(other[0].place, "fromPublication"), sentence, fix)
+    return context.error(Code.STATE_PATH, join(binding.place, "fromPublication"), sentence, fix)
 
 
 def _invalid_values(
@@ -192,7 +196,7 @@ def _invalid_values(
 
 def _missing_inputs(context: BindingContext, releases: Mapping[ReleaseAddress, ReleaseDocument]) -> Iterator[NylError]:
     for address, release in releases.items():
-        bound = context.target.release_inputs.get(str(address), {})
+        bound_names = context.target.release_inputs.get(str(address), {})
         for name, declaration in release.inputs.items():
-            if name not in bound and not declaration.has_default:
+            if name not in bound_names and not declaration.has_default:
                 yield missing_input_error(context, address, release, declaration, None)

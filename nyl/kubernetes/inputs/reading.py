@@ -49,10 +49,10 @@ class InputSource(StrEnum):
     FILE = "fromFile"
     GIT = "fromGit"
     PUBLICATION = "fromPublication"
-    CARRIED = "carried"
+    CARRIED = "carried"  # the carry file of a `fromPublication` binding
     UNIT = "fromUnit"
     DEFAULT = "default"
-    OVERRIDE = "override"
+    OVERRIDE = "override"  # --input or --inputs
     PROMOTION = "fromPromotion"
 
 
@@ -79,16 +79,16 @@ class SourceReader:
         self._context = context
         self._sources = sources
         self._documents: dict[str, Any] = {}
-        self._file = cache(sources.file)
-        self._state = cache(lambda path: sources.state.read(path))
-        self._files: dict[str, CarriedFile] = {}
+        self._read_file = cache(sources.file)
+        self._read_state_file = cache(lambda path: sources.state.read(path))
+        self._state_files: dict[str, CarriedFile] = {}
         self._warnings: dict[Diagnostic, None] = {}
         self.provenance: dict[str, str] = {}
 
     @property
     def state_files(self) -> tuple[CarriedFile, ...]:
         """The carried state files, sorted by path."""
-        return tuple(self._files[path] for path in sorted(self._files))
+        return tuple(self._state_files[path] for path in sorted(self._state_files))
 
     @property
     def warnings(self) -> tuple[Diagnostic, ...]:
@@ -109,7 +109,7 @@ class SourceReader:
         return self._from_publication(binding, source)
 
     def _from_file(self, binding: Binding, source: FromFile) -> Bound:
-        file = self._file(source.path)
+        file = self._read_file(source.path)
         document = self._document(file.path, file.path, lambda: file.content)
         return _select_value(binding, InputSource.FILE, document, source.pointer, file.path)
 
@@ -132,16 +132,16 @@ class SourceReader:
         if source.carry is not None:
             carried = self._sources.carry(source.carry)
             if carried is not None:
-                self._files[source.path] = CarriedFile(source.path, carried)
+                self._state_files[source.path] = CarriedFile(source.path, carried)
                 document = self._document(carried_key(source.path), source.carry, lambda: carried, source.path)
                 return _select_value(binding, InputSource.CARRIED, document, source.pointer, source.carry)
-        stored = self._state(source.path)
+        stored = self._read_state_file(source.path)
         if stored is None:
-            self._warn_of_unknown_state()
+            self._warn_if_branch_is_unknown()
             detail = f"{source.path}{_PUBLISHED}"
             return Bound(InputSource.PUBLICATION, binding.place, detail=detail, is_bound=False, carry=source.carry)
         if source.carry is not None:
-            self._files[source.path] = CarriedFile(source.path, stored)
+            self._state_files[source.path] = CarriedFile(source.path, stored)
         document = self._document(publication_key(source.path), source.path, lambda: stored)
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
 
@@ -152,9 +152,10 @@ class SourceReader:
             self._documents[key] = read_document(content, file, kept_as)
         return self._documents[key]
 
-    def _warn_of_unknown_state(self) -> None:
+    def _warn_if_branch_is_unknown(self) -> None:
         state = self._sources.state
-        if state.commit is not None or not state.is_cached:
+        is_unknown = state.commit is None and state.is_cached
+        if not is_unknown:
             return
         target = self._context.target
         message = (
@@ -203,7 +204,7 @@ def read_json(data: bytes, file: str) -> Any:
             parse_int=_parse_int,
         )
         _check_depth(value)
-        json.dumps(value, ensure_ascii=False).encode()
+        json.dumps(value, ensure_ascii=False).encode()  # Fails for an unpaired surrogate.
     except json.JSONDecodeError as error:
         raise JsonError(file, error.lineno, error.msg) from None
     except UnicodeEncodeError:
@@ -228,7 +229,8 @@ def _select_value(
     binding: Binding, source: InputSource, document: Any, pointer: str, file: str, where: str = ""
 ) -> Bound:
     value = value_at(document, pointer, f"{file}{where}")
-    return Bound(source, binding.place, value, f"{file}{'#' if pointer else ''}{pointer}{where}")
+    fragment = f"#{pointer}" if pointer else ""
+    return Bound(source, binding.place, value, detail=f"{file}{fragment}{where}")
 
 
 def _parse_int(text: str) -> int:

@@ -6,7 +6,7 @@ of one group, and can override their values.
 
 import json
 import shlex
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -122,12 +122,10 @@ def resolve_inputs(
     errors together.
     """
     resolution = _Resolution(context, sources)
-    bindings = list(resolution.written.bindings(releases, disabled_groups))
-    for problem in check_bindings(context, bindings):
-        resolution.problems.add(problem)
-    bound = resolution.read(bindings)
+    bindings = list(resolution.parser.bindings(releases, disabled_groups))
+    bound = resolution.check_and_read(bindings)
     effective = {
-        address: resolution.effective(address, release, bound.get(address, {}), {})
+        address: resolution.effective(address, release, bound.get(address, {}), overrides={})
         for address, release in releases.items()
         if release.inputs
     }
@@ -144,12 +142,10 @@ def resolve_release(
 ) -> ResolvedInputs:
     """Like `resolve_inputs`, for one Release with validated overrides. Overridden bindings are not read."""
     resolution = _Resolution(context, sources)
-    written = context.target.release_inputs.get(str(address), {})
-    remaining = {name: raw for name, raw in written.items() if name not in overrides}
-    bindings = list(resolution.written.release_bindings(address, release, remaining))
-    for problem in check_bindings(context, bindings):
-        resolution.problems.add(problem)
-    bound = resolution.read(bindings).get(address, {})
+    raw_bindings = context.target.release_inputs.get(str(address), {})
+    remaining = {name: raw for name, raw in raw_bindings.items() if name not in overrides}
+    bindings = list(resolution.parser.release_bindings(address, release, remaining))
+    bound = resolution.check_and_read(bindings).get(address, {})
     return resolution.result({address: resolution.effective(address, release, bound, overrides)})
 
 
@@ -252,22 +248,25 @@ class _Resolution:
     sources: InputSources
 
     def __post_init__(self) -> None:
-        self.written = BindingParser(self.context)
-        self.problems = self.written.problems
+        self.parser = BindingParser(self.context)
+        self.problems = self.parser.problems
         self.reader = SourceReader(self.context, self.sources)
 
-    def read(self, bindings: Iterable[Binding]) -> dict[ReleaseAddress, dict[str, Bound]]:
-        """Read the bindings, recording errors for unreadable sources."""
+    def check_and_read(self, bindings: Sequence[Binding]) -> dict[ReleaseAddress, dict[str, Bound]]:
+        """Return the value of each binding, by Release and input. Record errors for invalid and unreadable bindings."""
+        for problem in check_bindings(self.context, bindings):
+            self.problems.add(problem)
         values: dict[ReleaseAddress, dict[str, Bound]] = {}
         for binding in bindings:
             unit_error = unit_binding_error(self.context, binding)
             if unit_error is not None:
-                self.written.fail(binding.address, binding.input, [unit_error])
+                self.parser.fail(binding.address, binding.input, [unit_error])
                 continue
             try:
                 values.setdefault(binding.address, {})[binding.input] = self.reader.read(binding)
             except NylError as error:
-                self.written.fail(binding.address, binding.input, self.context.reported(binding.place, error))
+                binding_errors = self.context.reported(binding.place, error)
+                self.parser.fail(binding.address, binding.input, binding_errors)
         return values
 
     def effective(
@@ -280,18 +279,18 @@ class _Resolution:
         """Return a Release's inputs, recording errors for missing and invalid values."""
         inputs: dict[str, EffectiveInput] = {}
         for name, declaration in release.inputs.items():
-            if (address, name) in self.written.failed:
-                continue
+            if (address, name) in self.parser.failed:
+                continue  # The binding's error is already recorded.
             given = bound.get(name)
             if name in overrides:
                 inputs[name] = EffectiveInput(overrides[name], InputSource.OVERRIDE)
             elif given is not None and given.is_bound:
-                if given.is_known:
-                    self._check(release, declaration, given)
+                if given.is_known:  # An unresolved `fromUnit` binding has no value to check.
+                    self._check_value(release, declaration, given)
                 inputs[name] = EffectiveInput(given.value, given.source, given.detail)
             elif declaration.has_default:
-                unbound = f"{given.detail} does not exist yet" if given is not None else ""
-                inputs[name] = EffectiveInput(declaration.default, InputSource.DEFAULT, unbound)
+                detail = f"{given.detail} does not exist yet" if given is not None else ""
+                inputs[name] = EffectiveInput(declaration.default, InputSource.DEFAULT, detail)
             else:
                 self.problems.add(missing_input_error(self.context, address, release, declaration, given))
         return inputs
@@ -305,7 +304,7 @@ class _Resolution:
                 provenance[input_key(address, name)] = input_digest(resolved.value)
         return ResolvedInputs(effective, provenance, self.reader.state_files, self.reader.warnings)
 
-    def _check(self, release: ReleaseDocument, declaration: InputDeclaration, bound: Bound) -> None:
+    def _check_value(self, release: ReleaseDocument, declaration: InputDeclaration, bound: Bound) -> None:
         problem = invalid_input_error(self.context, release, declaration, bound)
         if problem is not None:
             self.problems.add(problem)

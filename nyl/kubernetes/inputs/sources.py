@@ -159,7 +159,8 @@ class CarryFiles:
             if (self._root / folder).is_symlink():
                 fix = "use the path of the symlink's target"
                 raise NylError(Code.PATH_REFUSED, f"The carry file {path} is under the symlink {folder}.", fix)
-        if self._repository.checked("--literal-pathspecs", "ls-files", "-z", "--", f"{self._root / resolved}"):
+        tracked = self._repository.checked("--literal-pathspecs", "ls-files", "-z", "--", f"{self._root / resolved}")
+        if tracked:
             message = f"The carry file {path} is tracked by Git, but must be an untracked build output."
             fix = f"run `git rm --cached -- {shlex.quote(resolved)}` and add the file to .gitignore"
             raise NylError(Code.STATE_PATH, message, fix)
@@ -178,15 +179,15 @@ def carry_paths(target: DeploymentTarget, project_folder: str) -> frozenset[str]
 
 def publication_bindings(target: DeploymentTarget) -> Iterator[tuple[str, Mapping[str, Any]]]:
     """Yield the Release key and raw fields of each `fromPublication` binding."""
-    for key, written in target.release_inputs.items():
-        for raw in written.values():
+    for key, raw_bindings in target.release_inputs.items():
+        for raw in raw_bindings.values():
             if "fromPublication" in raw:
                 yield key, raw["fromPublication"]
 
 
 def read_state(target: DeploymentTarget) -> frozenset[str]:
     """Return the state files that are read but not carried. They are kept, but no longer owned."""
-    return frozenset(fields["path"] for _, fields in publication_bindings(target) if not _carries(fields))
+    return frozenset(fields["path"] for _, fields in publication_bindings(target) if not _has_carry_file(fields))
 
 
 def suspended_state(target: DeploymentTarget, disabled_groups: Collection[str]) -> frozenset[str]:
@@ -194,7 +195,7 @@ def suspended_state(target: DeploymentTarget, disabled_groups: Collection[str]) 
     return frozenset(
         fields["path"]
         for key, fields in publication_bindings(target)
-        if _carries(fields) and key.partition("/")[0] in disabled_groups
+        if _has_carry_file(fields) and key.partition("/")[0] in disabled_groups
     )
 
 
@@ -217,5 +218,5 @@ def _read_regular_file(path: Path, name: str) -> bytes | None:
         raise NylError(Code.FILE_INACCESSIBLE, message, "make the file readable") from None
 
 
-def _carries(fields: Collection[str]) -> bool:
+def _has_carry_file(fields: Collection[str]) -> bool:
     return "carryFileFromWorktree" in fields
