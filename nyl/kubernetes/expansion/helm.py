@@ -1,6 +1,12 @@
 """Run Helm and Kustomize, and parse manifests from their output or from remote files.
 
-Rendering is isolated from the user's configuration and the network.
+To render a chart, pass `["template", …]` to `Helm.offline`, which isolates Helm from the user's configuration and the
+network. Then parse the output with `helm_manifests`. Despite their names, `HelmAnswer`, `helm_identity` and
+`helm_manifests` also serve Kustomize.
+
+The parsing functions take a `template`, which is not a Helm template. It is the document that requested the objects,
+such as a HelmChart, and each object inherits its location and provenance. `title`, such as `HelmChart web`, is that
+document's name in messages.
 """
 
 import hashlib
@@ -35,14 +41,15 @@ _UNREACHABLE_PROXY = "127.0.0.1:9"
 _GO_GC = {"GOGC": "400"}
 """Helm is short-lived and otherwise spends a fifth of its time in garbage collection."""
 _SOURCE = re.compile(r"^---\n# Source: (.*)$", re.MULTILINE)
+"""The lines that Helm prints before each object: `---`, and a comment such as `# Source: web/templates/pod.yaml`."""
 _REPEATED_MARKER = re.compile(r"^(---\n# Source: .*\n)---(?=\s)", re.MULTILINE)
-"""If a template has two document markers in a row, Helm prints the second between its comment and the object."""
+"""A `---` that separates this comment from its object. Helm prints it if a chart has two `---` lines in a row."""
 _VERSION_NUMBER = re.compile(r"v?\d+\.\d+[\w.+-]*")
 _versions_lock = threading.Lock()
 
 
 class HelmAnswer(Struct, frozen=True):
-    """Helm's output and error message. `failure` is '' on success."""
+    """A program's output and error message. `failure` is '' on success."""
 
     stdout: bytes
     failure: str
@@ -58,9 +65,11 @@ class Program:
 
     name: str
     purpose: str
+    """Completes "which is required to …" in the error for a missing program."""
     versions: str
+    """Completes "install …" in the same error."""
     unavailable: Code
-    """The error raised if the program cannot be started."""
+    """That error's code."""
 
     def __init__(
         self,
@@ -69,7 +78,8 @@ class Program:
         cancellation: CancellationToken,
         known_versions: dict[str, str] | None = None,
     ) -> None:
-        # A shim would not find its version from the private directory and HOME. Kustomize also starts Helm.
+        # A version manager's shim selects a version by the working directory and HOME, which are private here. So the
+        # selected executables are put on PATH. Helm is always among them, because Kustomize also starts it.
         self._environ = {**environ, "PATH": path_with_selected(sorted({self.name, "helm"}), environ)}
         self._scratch = scratch
         self._cancellation = cancellation
@@ -152,7 +162,7 @@ def helm_identity(
 ) -> str:
     """Return the output of a program's `version` command, or '' if it is not on PATH. `known` caches the results.
 
-    Its file would not identify it: that differs between machines, and a wrapper stays the same after an upgrade.
+    A hash of the executable would not do: it differs between machines, and a wrapper script survives an upgrade.
     """
     known = {} if known is None else known
     with _versions_lock:
@@ -170,7 +180,7 @@ def version_number(identity: str) -> str:
 def helm_manifests(
     output: bytes, template: Manifest, title: str, warnings: list[Diagnostic] | None = None
 ) -> list[Manifest]:
-    """Parse a tool's output. Objects inherit the provenance and location of `template`. Raises NYL-YAML-INVALID."""
+    """Parse the output of Helm or Kustomize. Raises NYL-YAML-INVALID."""
     text = _REPEATED_MARKER.sub(r"\1", output.decode("utf-8", errors="replace"))
     try:
         return _parse(text, template, title, warnings)

@@ -1,7 +1,11 @@
 """Build kustomizations, and apply a document's patches, labels and annotations to the objects that it expands to.
 
-A kustomization's files and remote resources are collected in memory first, so that `kustomize build` runs offline. Its
-output is cached, unless it includes charts.
+A Kustomize document with `spec.path: overlays/prod` is built in two steps, so that `kustomize build` can run offline:
+
+1. `KustomizeInput.add` collects the overlay, its bases and its remote resources in memory.
+2. `Kustomize.build` writes them to a temporary directory and builds it. The output is cached unless it includes charts.
+
+`apply_patches` and `inherit_metadata` then adjust the objects. They also serve other documents, such as HelmCharts.
 """
 
 import hashlib
@@ -48,9 +52,12 @@ from nyl.project.files.trees import WholeTree
 
 _REMOTE_FILE = re.compile(r"https://[^?]+\.(ya?ml|json)(\?.*)?")
 _HOST = re.compile(r"([a-z]+://[^/]*/|[^:]*:|)(.*)", re.DOTALL)
+"""Splits a Git URL after its host: `https://example.com/` or `git@example.com:`, and the path."""
 _REPOSITORY = re.compile(r"(.*_git/[^/]+|.*?(?=//)|.*?\.git(?=/|$)|[^/]*/?[^/]*)/*(.*)", re.DOTALL)
-"""Splits a URL path into repository and directory, trying the separators in Kustomize's order."""
+"""Splits `org/repo//deploy` into repository and directory. As in Kustomize, the repository is the first match of:
+up to the segment after `_git/`, up to `//`, up to `.git`, or the first two segments."""
 _PLACEHOLDER = "nyl-unnamed-"
+"""Starts the temporary name of an object that has none, because Kustomize requires names."""
 
 
 class Kustomize(Program):
@@ -73,7 +80,10 @@ class Kustomize(Program):
         self._outputs = CacheTable[bytes](cache, "kustomize-output", 1, bytes)
 
     def build(self, files: Mapping[str, bytes], directory: str, charts: KustomizeCharts | None = None) -> bytes:
-        """Build one directory of `files`. Raises ValueError with the reason if the build fails, and chart errors."""
+        """Build one directory of `files`. `charts` pulls and renders its Helm charts, and may raise NylError.
+
+        Raises ValueError with the reason if the build fails.
+        """
         content = ChartContent(files)
         key = digest_of([self.identity, content.digest, directory])
         if (cached := self._outputs.get(key)) is not None:
@@ -100,16 +110,20 @@ class Kustomize(Program):
 
 @dataclass
 class KustomizeInput:
-    """The files of one build, and their origins. See `Expansion` for the dependency fields."""
+    """The files of one build, and their origins. `sources`, `folders` and `links` record a `TreeReader`'s reads."""
 
     store: Artifacts
+    """Keeps downloads, in the cache or vendored in the repository."""
     git: GitFiles
     downloads: Downloads
     files: dict[str, bytes] = field(default_factory=dict)
+    """The project's files are under `repository/`, and those of each remote repository under `remote-<hash>/`."""
     sources: dict[str, str] = field(default_factory=dict)
     folders: set[str] = field(default_factory=set)
     artifacts: dict[str, str] = field(default_factory=dict)
+    """The hex SHA-256 of each download, by its key in `store`."""
     unpinned_urls: set[str] = field(default_factory=set)
+    """The URLs of remote files, whose content can change because no digest pins it."""
     links: dict[str, str] = field(default_factory=dict)
     charts: list[DeclaredChart] = field(default_factory=list)
     """The charts of the repository's own kustomizations, without those of remote bases."""
@@ -159,6 +173,7 @@ class KustomizeInput:
         return posixpath.join(root, directory)
 
     def _localize(self, entry: str, directory: str) -> str:
+        """Download a resource if `entry` is a URL, and return its path relative to the kustomization's `directory`."""
         if not REMOTE.match(entry):
             return entry
         if not _REMOTE_FILE.fullmatch(entry):
@@ -238,6 +253,7 @@ def _names_of_kind(manifests: Iterable[Manifest], kind: str, namespace: str) -> 
 def _collect_remote(tree: WholeTree, directory: str) -> dict[str, bytes]:
     real, files = KustomizationFiles(TreeReader(tree)).collect(directory)
     if real != directory:
+        # The URL's directory is behind a symlink. A kustomization that includes the real directory replaces the link.
         base = posixpath.relpath(f"/{real}", f"/{directory}")
         files[posixpath.join(directory, FILE_NAMES[0])] = json.dumps({"resources": [base]}).encode()
     return files
@@ -274,7 +290,8 @@ def _matches(value: Mapping[str, Any], target: Mapping[str, str], namespace: str
 
 
 def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize) -> list[dict[str, Any]]:
-    """Patch objects with Kustomize, which requires them to be distinct and named."""
+    """Apply a strategic merge patch (a mapping) or a JSON patch (a list) to all `values`, keeping their order."""
+    # Kustomize rejects duplicates, so identical objects are patched once and share the result.
     keys = [json.dumps(value, sort_keys=True) for value in values]
     distinct = dict(zip(keys, values, strict=True))
     if isinstance(patch, dict):

@@ -1,8 +1,16 @@
 """Pull and render the charts of a kustomization on Kustomize's behalf.
 
-Kustomize decides the arguments and values, but never runs Helm. Its Helm command is `sh`, so `helm template …` runs the
-script `template` in the working directory. The scripts record a request and fail. nyl then answers the request and
-builds again, so these charts are pinned, cached, vendored and checked like all others.
+Kustomize decides the arguments and values, but nyl runs Helm, so that these charts are pinned, cached, vendored and
+checked like all others. Kustomize's Helm command is set to `sh`, so `helm template …` becomes `sh template …` and runs
+the script `template` in the working directory. With one remote chart, `KustomizeCharts.build` runs Kustomize 3 times:
+
+1. The script `pull` writes its arguments to the file `request` and fails. nyl downloads the chart.
+2. The script `template` does the same, and copies the values files to `values-0`, `values-1` and so on. nyl renders the
+   chart to `output-0`.
+3. `template` prints `output-0`, and the build succeeds. The counter in `next-call` selects each call's output file.
+
+A chart that may use random values is rendered several times. If the outputs differ, the kustomization is built again
+with each of them, so that the caller can check whether the difference reaches the final objects.
 """
 
 import os
@@ -59,17 +67,18 @@ class KustomizeCharts:
         pull: Callable[[ChartReference], ChartContent],
         render: Callable[[ChartCall], Sequence[bytes]],
     ) -> None:
-        """`render` returns a chart's output, followed by the repeat renders that differ from it."""
+        """`render` returns a chart's first output, followed by any later outputs that differ from it."""
         self._defaults = defaults
         self._pull = pull
         self._render = render
         self._references: dict[Path, str] = {}
+        """The name in messages of each pulled chart, by directory."""
         self.renders: list[tuple[ChartCall, Sequence[bytes]]] = []
         self.variants: list[bytes] = []
-        """The builds with the differing repeat renders."""
+        """Kustomize's outputs when it is built with the charts' later outputs."""
 
     def build(self, run: Callable[[], HelmAnswer], folder: Path, root: Path) -> HelmAnswer:
-        """Call `run`, which builds the files in `root` from the working directory `folder`, until it needs no chart.
+        """Repeat `run` until Kustomize requests no more charts. `run` builds the files in `root`, working in `folder`.
 
         Raises ValueError for an unsupported request, OSError, and the errors of pulling and rendering.
         """
@@ -94,6 +103,7 @@ class KustomizeCharts:
         return result
 
     def _run(self, run: Callable[[], HelmAnswer], folder: Path, variant: int) -> HelmAnswer:
+        """Build with output number `variant` of each chart, or with the last output of a chart that has fewer."""
         (folder / "next-call").write_text("0\n", "utf-8")
         for index, (_, outputs) in enumerate(self.renders):
             (folder / f"output-{index}").write_bytes(outputs[min(variant, len(outputs) - 1)])
@@ -115,6 +125,7 @@ class KustomizeCharts:
         [release, chart], options = _parse(arguments, 2)
         directory = _inside(root, chart)
         paths = sorted(path for path in directory.rglob("*") if path.is_file())
+        # The first `-f` is Kustomize's temporary copy of the values, so messages use the field's name for it.
         additional_names = [_inside(root, path).name for path in options["-f"][1:]]
         files = {path.relative_to(directory).as_posix(): path.read_bytes() for path in paths}
         value_files = tuple(
@@ -137,7 +148,10 @@ class KustomizeCharts:
 
 
 def _parse(arguments: Sequence[str], count: int) -> tuple[list[str], dict[str, list[str]]]:
-    """Return `count` positional arguments, and the values of each option. `--generate-name` replaces a release name."""
+    """Return Helm's `count` positional arguments, and the values of each option, which are [] if it is absent.
+
+    `--generate-name` counts as positional, because Kustomize passes it instead of a missing release name.
+    """
     positional: list[str] = []
     options: dict[str, list[str]] = {name: [] for name in (*_SWITCHES, *_IGNORED, *_WITH_VALUE)}
     remaining = iter(arguments)

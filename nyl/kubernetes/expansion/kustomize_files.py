@@ -1,7 +1,13 @@
-"""Collect the files that a kustomization needs from its repository.
+"""Collect the files that a kustomization needs from its repository. Start with `KustomizationFiles.collect`.
 
-Kustomize keeps its load restrictions, so that it cannot read the machine's files. A file outside the kustomization's
-directory is copied into it instead, and the reference is rewritten.
+Suppose that `overlays/prod/kustomization.yaml` contains:
+
+    resources: [../../base]
+    patches: [{path: ../shared/limits.yaml}]
+
+The base is collected recursively, at its own path. The patch is a file outside the kustomization's directory, which
+Kustomize's load restrictions reject. nyl keeps those restrictions, so that Kustomize cannot read the machine's files.
+It copies the patch to `overlays/prod/nyl-parent/shared/limits.yaml` instead, and rewrites the reference.
 """
 
 import json
@@ -28,7 +34,7 @@ _FILE_FIELDS = frozenset(
     {"crds", "configurations", "patchesstrategicmerge", "path", "paths", "targetfilepath", "env", "envs", "files"}
     | {"valuesfile", "additionalvaluesfiles", "values"}
 )
-"""The fields of kustomizations and built-in plugins that name files."""
+"""The fields of kustomizations and built-in plugins that contain file paths. All field names are in lowercase."""
 _SECTIONS = frozenset(
     {"patches", "patchesjson6902", "replacements", "openapi", "configmapgenerator", "secretgenerator"}
     | {"helmcharts", "helmglobals", "helmchartinflationgenerator"}
@@ -39,7 +45,7 @@ _PARENT = "nyl-parent"
 
 
 class DeclaredChart(Struct, frozen=True):
-    """A chart as a kustomization declares it. A patch of its generator can make Kustomize use another one."""
+    """A chart as a kustomization declares it. Kustomize may use another, if a patch edits the chart's generator."""
 
     repository: str
     name: str
@@ -58,11 +64,12 @@ class KustomizationFiles:
     def __init__(self, reader: TreeReader) -> None:
         self.reader = reader
         self.rewritten: dict[str, bytes] = {}
+        """The new content of each kustomization or plugin configuration whose references were changed."""
         self.charts: list[DeclaredChart] = []
         self._visited: set[str] = set()
 
     def collect(self, directory: str) -> tuple[str, dict[str, bytes]]:
-        """Return the directory without symlinks, and the files. Raises NYL-KUSTOMIZE-FAILED and NYL-PATH-REFUSED."""
+        """Return the directory's real path, and the files. Raises NYL-KUSTOMIZE-FAILED and NYL-PATH-REFUSED."""
         directory = directory if self.has_kustomization(directory) else self.reader.resolve(directory)
         return directory, self.files_of(directory) | self.rewritten
 
@@ -72,7 +79,7 @@ class KustomizationFiles:
         return any(posixpath.join(directory, name) in listing for name in FILE_NAMES)
 
     def files_of(self, directory: str) -> dict[str, bytes]:
-        """Read a kustomization that has not been read yet. Kustomize reports cycles."""
+        """Return a kustomization's files, or {} if it was already visited. A cycle is left for Kustomize to report."""
         if directory in self._visited:
             return {}
         self._visited.add(directory)
@@ -80,6 +87,8 @@ class KustomizationFiles:
 
 
 class _Kustomization:
+    """Reads the kustomization in one directory, and its bases through `collector`."""
+
     def __init__(self, collector: KustomizationFiles, directory: str) -> None:
         self._collector = collector
         self._reader = collector.reader
@@ -112,7 +121,7 @@ class _Kustomization:
         return self._files
 
     def _add_mentioned(self, value: Any) -> None:
-        """Add the files that any string names as `path` or `key=path`. This covers every field that takes a file."""
+        """Try every string in `value` as `path` and as `key=path`, and add the files that exist, whatever the field."""
         names = {name for text in strings_in(value) for name in (text, text.partition("=")[2]) if name}
         paths = sorted({posixpath.normpath(posixpath.join(self._directory, name)) for name in names})
         linked = [path for path in paths if f"{path}/".startswith(self._link_prefixes)]
@@ -143,6 +152,7 @@ class _Kustomization:
             return entry, {path: self._files[path]}
         if self._collector.has_kustomization(path):
             return entry, self._collector.files_of(path)
+        # What remains is a file outside this directory, or a base behind a symlink.
         entry = self._copy_outside_file(entry)
         path = local_path(entry, self._directory)
         if path in self._files:
@@ -167,7 +177,7 @@ class _Kustomization:
         return _encode(rewritten) if rewritten != documents else None
 
     def _add_chart(self, chart: Mapping[str, Any], home: Any) -> None:
-        """Record a chart, and add its files if the repository has them where Kustomize looks before it pulls."""
+        """Record a chart, and add its files if they are in `home`, the `chartHome` in which Kustomize looks first."""
         home = str(home or "charts")
         name = chart.get("name")
         if home.startswith("/") or not name:
@@ -195,6 +205,7 @@ class _Kustomization:
         return value
 
     def _copy_outside_file(self, name: str) -> str:
+        """If `name` is a file outside this directory, copy it and return the copy's path. Otherwise return `name`."""
         if name.startswith("/") or "\n" in name or not self._is_outside(name):
             return name
         data = self._reader.file(local_path(name, self._directory), self._title)
@@ -204,6 +215,7 @@ class _Kustomization:
         return self._path_of_copy(name)
 
     def _is_outside(self, name: str) -> bool:
+        # The made-up parent `root` gives the comparison a prefix even if the directory is '', the repository root.
         path = posixpath.normpath(posixpath.join("root", self._directory, name))
         return not f"{path}/".startswith(posixpath.join("root", self._directory, ""))
 
@@ -215,7 +227,7 @@ class _Kustomization:
 
 
 def parse_kustomization(data: bytes, file: str) -> dict[str, Any]:
-    """Parse a kustomization. Its field names are case-insensitive."""
+    """Parse a kustomization. Its top-level field names are returned in lowercase, because Kustomize ignores case."""
     return _lowercase_keys(next(iter(read_values(data, file)), None))
 
 

@@ -1,6 +1,7 @@
-"""Load charts from the Release's repository, or from a tag or commit of another.
+"""Load charts from the Release's repository (`local_chart`), or from a tag or commit of another (`git_chart`).
 
-Ignored files are never read. Chart archives are packed and unpacked in memory, with size limits.
+A chart is a directory such as `./charts/web`, or an archive such as `./charts/web-1.2.3.tgz`. Files that Git ignores
+are never read. Archives are packed and unpacked in memory, with size limits.
 """
 
 import hashlib
@@ -60,15 +61,19 @@ class ChartContent(Struct, frozen=True, dict=True):
 
 
 class FoundChart(Struct, frozen=True):
-    """A chart and its dependencies. See `Expansion` for the fields."""
+    """A chart, and everything that was read to load it. A cached render is valid while these are unchanged."""
 
     content: ChartContent
     sources: Mapping[str, str] = {}
+    """The hex SHA-256 of each file, by repository path."""
     folders: frozenset[str] = frozenset()
+    """The directories that were listed."""
     artifacts: Mapping[str, str] = {}
+    """The hex SHA-256 of each download, by a key such as `@chart/<reference>`."""
     directory: str = ""
     """A local chart's directory in its repository."""
     links: Mapping[str, str] = {}
+    """The target of each symlink that was followed, and '' for each path that was not found."""
 
 
 def local_chart(reference: ChartReference, project: ExpansionProject) -> FoundChart:
@@ -151,7 +156,7 @@ def packed_subchart(content: ChartContent) -> bytes:
 def chart_below(
     files: WholeTree, folder: str, entries: Mapping[str, TreeEntry], reader: TreeReader | None = None
 ) -> tuple[ChartContent, dict[str, str]]:
-    """Return the chart in a directory, and each file's SHA-256 by repository path. `reader` records the reads."""
+    """Read the chart in `folder`, whose listing is `entries`. Also return each file's SHA-256 by repository path."""
     reader = reader or TreeReader(files)
     return ChartContent(reader.directory(folder, entries, f"the chart in {folder or 'the root'}")), reader.sources
 
@@ -177,10 +182,11 @@ def _candidates(reference: ChartReference, project: ExpansionProject) -> list[st
 
 
 def _find_chart(reader: TreeReader, candidates: list[str]) -> tuple[str, ChartContent] | None:
-    """Return the first candidate that is a chart. One behind a symlink counts only if there is no other."""
+    """Return the first candidate path that is a chart, and its files. Plain directories take precedence."""
     for path in candidates:
         if (content := _chart_directory(reader, path)) is not None:
             return path, content
+    # Only then try directories behind symlinks, and archives.
     for path in candidates:
         real = reader.resolve(path)
         if (content := _chart_directory(reader, real)) is not None:

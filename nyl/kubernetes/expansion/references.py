@@ -1,7 +1,15 @@
 """Parse the documents that a Release expands, and define the context and result of an expansion.
 
-The documents are HelmCharts, Components, aliases, kustomizations and RemoteManifests. A chart reference is a local
-path, a searched name, a Git repository or a remote chart.
+To expand a document is to replace it with the Kubernetes objects that it describes. `expandable` parses a document of
+the Release's files (its "bundle") into a request, called a `Use`:
+
+    HelmChart         ChartUse        renders the chart in `spec.chart`
+    Component         ChartUse        renders the chart that its `kind` refers to, with its `spec` as the values
+    Kustomize         KustomizeUse    builds the kustomization in `spec.path`
+    RemoteManifest    RemoteUse       downloads the file at `spec.url`
+
+A Component is any document with `apiVersion: components.k8s.nyl/v1`. An alias in nyl.toml makes another `apiVersion`
+and `kind` represent a Component.
 """
 
 import re
@@ -26,13 +34,14 @@ _LOCAL = ("./", "../", "/")
 _EXACT = re.compile(r"v?(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
 _VERSION = re.compile(r"v?\d+(\.\d+){0,2}(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
 _DIGEST = re.compile(r"(?:\A|@)(sha256:[0-9a-f]{64})\Z")
+"""The digest at the end of a version: `1.2.3@sha256:…`, or only `sha256:…`."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _SEGMENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
 _BUNDLE_API = "k8s.nyl/v1"
 _COMPONENT_API = "components.k8s.nyl/v1"
 _OWN_GROUPS = {api.partition("/")[0]: api for api in (_BUNDLE_API, _COMPONENT_API)}
-"""nyl's API groups. Clusters do not accept any version of them."""
+"""nyl's API groups, each with its supported `apiVersion`. No document of these groups can be sent to a cluster."""
 _BUNDLE_KINDS = ("HelmChart", "Kustomize", "RemoteManifest")
 
 
@@ -59,11 +68,11 @@ class ExpansionContext(Struct, frozen=True):
     cluster: str | None = None
     """The Cluster's name, or None without a target."""
     only_inputs: bool = False
-    """Whether to read the inputs of the expandable documents, without running a tool or producing their objects."""
+    """If True, no objects are rendered. The result only lists the files and downloads that rendering would read."""
 
 
 class ExpandedRelease(Struct, frozen=True):
-    """A Release's expanded objects and their dependencies."""
+    """A Release's expanded objects, and everything that was read to produce them."""
 
     manifests: tuple[Manifest, ...]
     sources: Mapping[str, str] = {}
@@ -71,7 +80,7 @@ class ExpandedRelease(Struct, frozen=True):
     folders: frozenset[str] = frozenset()
     """Directories whose listing affects the result, including missing ones. Used for cache invalidation."""
     artifacts: Mapping[str, str] = {}
-    """Remote artifact key -> hex SHA-256."""
+    """The hex SHA-256 of each download, by a key such as `@chart/<reference>`."""
     warnings: tuple[Diagnostic, ...] = ()
     links: Mapping[str, str] = {}
     """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
@@ -215,7 +224,7 @@ def chart_reference(
 
 
 def component_reference(kind: str, location: Location | None = None) -> ChartReference:
-    """Parse a Component kind, `<apiVersion>/<Kind>` or `<base>[#<name>][@<version>]`. See `chart_reference`."""
+    """Parse a Component kind, `<apiVersion>/<Kind>` or `<base>[#<name>][@<version>]`. `ChartOrigin` has examples."""
     if "://" not in kind and not kind.startswith(_GIT):
         if not all(_SEGMENT.fullmatch(part) for part in kind.split("/")):
             message = (
@@ -233,12 +242,15 @@ def component_reference(kind: str, location: Location | None = None) -> ChartRef
 
 
 def is_exact_version(version: str) -> bool:
-    """Check whether a chart version is a single version, not a range."""
+    """Check for a full semantic version, such as `1.4.0`, which Helm never treats as a range."""
     return _EXACT.fullmatch(version) is not None
 
 
 def is_single_version(version: str) -> bool:
-    """Check whether a chart can have this version. Unless one does, Helm treats a version such as `1.4` as a range."""
+    """Like `is_exact_version`, but also accept a short version such as `1.4`.
+
+    A chart can have the version `1.4`. If the repository has no such chart, Helm treats `1.4` as a range.
+    """
     return _VERSION.fullmatch(version) is not None
 
 
@@ -247,6 +259,7 @@ def _split_version(text: str) -> tuple[str, str]:
     without_digest = _DIGEST.sub("", text)
     has_tag = "@" in without_digest.rpartition("/")[2]
     at = without_digest.rfind("@") if has_tag else text.rfind("@")
+    # An @ before the last slash belongs to a host or a directory.
     if at <= text.rfind("/"):
         return text, ""
     return text[:at], text[at + 1 :]

@@ -1,4 +1,8 @@
-"""Read the files of charts and kustomizations, following symlinks that stay inside the repository."""
+"""Read the files of charts and kustomizations, following symlinks that stay inside the repository.
+
+For example, if `charts/web/templates` is a symlink to `../shared`, `TreeReader.directory` returns the file
+`charts/shared/pod.yaml` as `templates/pod.yaml` of the chart. Paths are relative to the repository root.
+"""
 
 import hashlib
 import posixpath
@@ -17,16 +21,21 @@ _MAX_FILES = 20_000
 
 @dataclass
 class TreeReader:
-    """Reads a tree and records what the result depends on. See `ExpandedRelease` for the fields.
+    """Reads a repository's files and records each read, so that a cached render can be checked for changes.
 
-    Every lookup in a vendored repository needs an entry in the snapshot, so symlinks are resolved only for paths that
-    are not found directly. Methods raise NYL-PATH-REFUSED for submodules and for symlinks that leave the repository.
+    Symlinks are resolved only for paths that are not found directly. That saves lookups: if the repository is vendored,
+    each path that is looked up must be in the vendored copy.
+
+    Methods raise NYL-PATH-REFUSED for submodules and for symlinks that leave the repository.
     """
 
     tree: WholeTree
     sources: dict[str, str] = field(default_factory=dict)
+    """The hex SHA-256 of each file that was read."""
     folders: set[str] = field(default_factory=set)
+    """The directories that were listed, including missing ones."""
     links: dict[str, str] = field(default_factory=dict)
+    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
 
     def listing(self, folder: str) -> dict[str, TreeEntry]:
         """Return the entries under a directory, without following symlinks."""
@@ -61,7 +70,7 @@ class TreeReader:
         return resolved
 
     def file(self, path: str, title: str) -> bytes | None:
-        """Read a file, or return None if the path is missing or a directory. `title` names its user in errors."""
+        """Read a file, or return None if it is missing or a directory. `title` is its chart or kustomization."""
         entry = self.tree.entry(path)
         if entry is None or not entry.is_regular:
             path = self.resolve(path)
@@ -77,7 +86,10 @@ class TreeReader:
     def directory(
         self, folder: str, entries: Mapping[str, TreeEntry], title: str, parents: tuple[str, ...] = ()
     ) -> dict[str, bytes]:
-        """Read a directory's listing, and return the contents by relative path. Symlinks become copies."""
+        """Read `entries`, the listing of `folder`, and return the contents by relative path. Symlinks become copies.
+
+        `parents` are the symlinks that were followed to reach `folder`. Reaching one of them again is a loop.
+        """
         prefix_length = len(folder) + 1 if folder else 0
         regular = self.files({path: entry for path, entry in entries.items() if not entry.is_symlink}, title)
         contents = {path[prefix_length:]: data for path, data in regular.items()}

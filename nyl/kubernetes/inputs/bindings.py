@@ -1,4 +1,15 @@
-"""Parse a DeploymentTarget's input bindings without reading their sources."""
+"""Parse a DeploymentTarget's input bindings without reading their sources.
+
+A Release declares inputs, and each DeploymentTarget ("target") binds them to a source of values:
+
+    releaseInputs:
+      shop/web:                 # the Release's address: <group>/<release>
+        replicas: {value: 3}
+        image: {fromFile: {path: images.json, pointer: /web}}
+
+`BindingParser.bindings` yields one `Binding` per input. A `pointer` is a JSON pointer into the source file. A `place`
+is a JSON pointer into the target, such as `/spec/releaseInputs/shop~1web/image`, and locates errors.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -36,23 +47,23 @@ class FromFile(Struct, frozen=True):
 
 
 class FromGit(Struct, frozen=True):
-    """`fromGit`: a value from a file at a locked commit."""
+    """`fromGit`: a value from a file at a pinned commit of any repository."""
 
     lock: GitLock
     pointer: str = ""
 
 
 class FromPublication(Struct, frozen=True):
-    """`fromPublication`: a value from a state file on the publication branch."""
+    """`fromPublication`: a value from a file on the branch to which the target's manifests are published."""
 
     path: str
     pointer: str = ""
     carry: str | None = None
-    """`carryFileFromWorktree`."""
+    """`carryFileFromWorktree`: an untracked file that, if it exists, is read instead and is published at `path`."""
 
 
 class FromUnit(Struct, frozen=True):
-    """`fromUnit` or `fromPromotion`: a reference that the publishing unit resolves."""
+    """`fromUnit` or `fromPromotion`: a reference that the unit which publishes the target resolves."""
 
     reference: Mapping[str, Any]
     key: str = "fromUnit"
@@ -62,7 +73,7 @@ BindingSource = InlineValue | FromFile | FromGit | FromPublication | FromUnit
 
 
 class Binding(Struct, frozen=True):
-    """An input and its source. `place` is the binding's JSON pointer in the target."""
+    """An input of one Release, and its source."""
 
     address: ReleaseAddress
     input: str
@@ -79,7 +90,7 @@ class BindingContext(Struct, frozen=True):
     target: DeploymentTarget
     repositories: Mapping[str, GitRepository] = {}
     synced_folders: Collection[str] = ()
-    """The encoded Release directories, relative to the target's prefix."""
+    """Each Release's directory as it is spelled in the published files, relative to the target's `pathPrefix`."""
     own_url: str | None = None
     """The URL of the project's repository, if any."""
     units: UnitValues | None = None
@@ -108,27 +119,27 @@ class BindingContext(Struct, frozen=True):
 
     @property
     def subject(self) -> ValidatedResource:
-        """The target as an error subject."""
+        """The target's name, file and lines, for building errors."""
         location = self.target.location
         return ValidatedResource(
             f"DeploymentTarget {self.target.name}", location.file, self.line_of or (lambda pointer: location.line)
         )
 
     def place(self, pointer: str) -> Location:
-        """Return the location of a JSON pointer in the target."""
+        """Return the file and line of a JSON pointer into the target."""
         return Location(self.target.location.file, self.subject.line_of(pointer))
 
     def error(self, code: Code, place: str, sentence: str, fix: str) -> NylError:
-        """Build an error whose message is the field at `place` followed by `sentence`."""
+        """Build an error about the field at `place`. `sentence` follows the field's name, as in `must be a path.`"""
         return resource_error(self.subject, place, sentence, fix, code)
 
     def sentence(self, code: Code, place: str, sentence: str, fix: str) -> NylError:
-        """Build an error at the field's line, with `sentence` as the whole message."""
+        """Like `error`, but for a complete sentence: only the file and line precede it."""
         location = self.place(place)
         return NylError(code, f"{location}: {sentence}", fix, location=location)
 
     def reported(self, place: str, error: NylError) -> list[NylError]:
-        """Attribute a source's errors to the binding at `place`."""
+        """Restate the errors from reading a source as errors of the binding at `place`."""
         return [
             self.error(cause.code, place, f"cannot be resolved: {cause.message}", cause.fix)
             for cause in error.diagnostics
@@ -196,7 +207,7 @@ class BindingParser:
     def release_bindings(
         self, address: ReleaseAddress, release: ReleaseDocument, written: Mapping[str, Any]
     ) -> Iterator[Binding]:
-        """Yield one Release's valid bindings."""
+        """Yield one Release's valid bindings. `written` has its unparsed bindings, by input name."""
         for name, raw in written.items():
             if name not in release.inputs:
                 sentence = f"binds an input that {address} does not declare at {release.location}."

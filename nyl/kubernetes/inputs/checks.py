@@ -1,4 +1,16 @@
-"""Validate bindings, input values and state file paths without reading any source."""
+"""Validate a DeploymentTarget's input bindings and their values, without reading any source.
+
+A binding sets the source of one input of a Release, such as `replicas: {value: 3}`. `check_statically` runs every check
+that needs only the project's declarations. Rendering calls `check_bindings` and the `*_error` functions separately,
+while it reads the values. A `place` is the JSON pointer of the target's field that an error refers to.
+
+Several checks concern the target's publication, which is the branch and directory that its manifests are pushed to:
+
+    image:
+      fromPublication:
+        path: state/images.json                     # a "state file", stored next to the manifests
+        carryFileFromWorktree: build/images.json    # a "carry file", which publishing copies to `path`
+"""
 
 import posixpath
 import re
@@ -49,7 +61,7 @@ def check_statically(
 
 
 def check_bindings(context: BindingContext, bindings: Sequence[Binding]) -> Iterator[NylError]:
-    """Yield errors for invalid state file paths, conflicting carry files and locks on the target's publication."""
+    """Yield errors for bindings that conflict with the target's publication or with each other."""
     synced = SyncedFolders(context.synced_folders)
     first_by_path: dict[str, tuple[Binding, FromPublication]] = {}
     for binding in bindings:
@@ -63,15 +75,17 @@ def check_bindings(context: BindingContext, bindings: Sequence[Binding]) -> Iter
             place = join(binding.place, "fromPublication", "path")
             fix = "use a relative path outside the synced directories, such as `state/images.json`"
             yield context.error(Code.STATE_PATH, place, f"is invalid: {source.path} {problem}.", fix)
+        # All bindings of one state file must agree on its carry file.
         first, first_source = first_by_path.setdefault(source.path, (binding, source))
         if _carry_path(first_source) != _carry_path(source):
             yield _carry_conflict_error(context, first, first_source, binding, source)
 
 
 class SyncedFolders:
-    """The directories that generated Applications sync: one per Release, and `_nyl`."""
+    """The published directories that nyl's Argo CD Applications sync: one per Release, and `_nyl`."""
 
     def __init__(self, folders: Iterable[str]) -> None:
+        # Keys are case-folded. If directories share a key, the reverse order keeps the alphabetically first one.
         self._folders = {fold_path(folder): folder for folder in sorted(folders, reverse=True)}
         self._folders[fold_path(_NYL_DIRECTORY)] = _NYL_DIRECTORY
         self._by_ancestor = {
@@ -102,7 +116,7 @@ class SyncedFolders:
 def invalid_input_error(
     context: BindingContext, release: ReleaseDocument, declaration: InputDeclaration, bound: Bound
 ) -> NylError | None:
-    """Return NYL-INPUT-INVALID if the value does not match its declaration."""
+    """Return NYL-INPUT-INVALID if `bound`, the result of reading a binding, has the wrong type or enum value."""
     reason = mismatch(declaration, bound.value)
     if reason is None:
         return None
@@ -118,7 +132,10 @@ def missing_input_error(
     declaration: InputDeclaration,
     unbound: Bound | None,
 ) -> NylError:
-    """Return NYL-INPUT-MISSING for a required input. `unbound` is its binding, if that has no value yet."""
+    """Return NYL-INPUT-MISSING for an input with neither a default nor a value.
+
+    `unbound` is None if the input has no binding. Otherwise it describes the state file that does not exist yet.
+    """
     description = f" ({declaration.description})" if declaration.description else ""
     target = context.target.name
     if unbound is None:
@@ -136,7 +153,11 @@ def missing_input_error(
 
 
 def unit_binding_error(context: BindingContext, binding: Binding) -> NylError | None:
-    """Return NYL-INPUT-BINDING for a reference that is unsupported here or was not resolved."""
+    """Return NYL-INPUT-BINDING for a `fromUnit` or `fromPromotion` binding whose value is unavailable.
+
+    The unit that publishes the target supplies these values in `context.units`. If `context.units.values` is None, the
+    caller only lists the bindings and needs no values.
+    """
     if not isinstance(binding.source, FromUnit):
         return None
     if context.units is None:
@@ -155,6 +176,7 @@ def _carry_path(source: FromPublication) -> str | None:
 
 
 def _is_own_publication(context: BindingContext, source: FromGit) -> bool:
+    """Check whether a `fromGit` binding pins a file in the repository, branch and directory that the target writes."""
     publication = context.target.publication
     lock = source.lock
     if lock.revision.removeprefix("refs/heads/") != publication.revision:

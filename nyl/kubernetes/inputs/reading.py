@@ -1,4 +1,11 @@
-"""Read each binding's source once, look up the bound value and record its provenance."""
+"""Read the values that a DeploymentTarget binds to the inputs of its Releases.
+
+For the binding `image: {fromFile: {path: images.json, pointer: /web}}`, `SourceReader.read` parses `images.json` and
+returns the value at `/web`. Each file is read once, and its digest is recorded.
+
+A `fromPublication` binding reads a "state file" from the branch to which the target is published. It may also have a
+"carry file": an untracked build output that is read instead if it exists, and is then published as the state file.
+"""
 
 import hashlib
 import json
@@ -43,7 +50,7 @@ _PUBLISHED = " of the publication"
 
 
 class InputSource(StrEnum):
-    """Where an effective input comes from."""
+    """Where an input's value comes from."""
 
     VALUE = "value"
     FILE = "fromFile"
@@ -57,19 +64,20 @@ class InputSource(StrEnum):
 
 
 class Bound(Struct, frozen=True):
-    """A binding's value. `is_bound` is False until the publication branch and its state file exist."""
+    """The result of reading a binding."""
 
     source: InputSource
     place: str
-    """The JSON pointer of the binding."""
+    """The JSON pointer of the binding in the target."""
     value: Any = None
     detail: str = ""
-    """The source file and pointer, for display."""
+    """The source, for display, such as `images.json#/web`."""
     is_bound: bool = True
+    """False if there is no value, because the state file or its branch does not exist yet."""
     is_known: bool = True
-    """False for a unit's value that has not been resolved."""
+    """False for a `fromUnit` or `fromPromotion` binding whose value the caller did not supply."""
     carry: str | None = None
-    """The missing carry file that would provide the value."""
+    """If `is_bound` is False, the missing carry file that would provide the value."""
 
 
 class SourceReader:
@@ -80,14 +88,16 @@ class SourceReader:
         self._sources = sources
         self._documents: dict[str, Any] = {}
         self._read_file = cache(sources.file)
+        # The lambda defers `sources.state`, which loads the publication branch, until a binding needs it.
         self._read_state_file = cache(lambda path: sources.state.read(path))
         self._state_files: dict[str, CarriedFile] = {}
         self._warnings: dict[Diagnostic, None] = {}
         self.provenance: dict[str, str] = {}
+        """The hex SHA-256 of each file that was read, by its path or a key such as `@publication/<path>`."""
 
     @property
     def state_files(self) -> tuple[CarriedFile, ...]:
-        """The carried state files, sorted by path."""
+        """The state files to publish, sorted by path: those whose binding has a carry file."""
         return tuple(self._state_files[path] for path in sorted(self._state_files))
 
     @property
@@ -141,6 +151,7 @@ class SourceReader:
             detail = f"{source.path}{_PUBLISHED}"
             return Bound(InputSource.PUBLICATION, binding.place, detail=detail, is_bound=False, carry=source.carry)
         if source.carry is not None:
+            # The carry file is missing, so the published version is kept.
             self._state_files[source.path] = CarriedFile(source.path, stored)
         document = self._document(publication_key(source.path), source.path, lambda: stored)
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
@@ -154,6 +165,7 @@ class SourceReader:
 
     def _warn_if_branch_is_unknown(self) -> None:
         state = self._sources.state
+        # Offline, a branch that was never fetched may exist nevertheless.
         is_unknown = state.commit is None and state.is_cached
         if not is_unknown:
             return
@@ -168,8 +180,9 @@ class SourceReader:
 
 
 def read_document(data: bytes, file: str, kept_as: str | None = None) -> Any:
-    """Parse a file as JSON if its name ends in `.json`, otherwise as YAML 1.2. `kept_as` overrides that name.
+    """Parse a file as JSON if its name ends in `.json`, otherwise as YAML 1.2.
 
+    For a carry file, `kept_as` is the path at which it is published, and that name selects the format instead.
     Raises NYL-YAML-INVALID for syntax errors, duplicate keys, non-finite numbers and multiple documents.
     """
     if is_pointer(data):

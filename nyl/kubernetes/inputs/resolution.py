@@ -1,7 +1,17 @@
-"""Resolve and validate all of a target's inputs before any Release is rendered.
+"""Determine and validate the value of every input of a DeploymentTarget's Releases, before any is rendered.
 
-Bindings read project files, locked commits, the publication branch and carry files. A direct command uses the bindings
-of one group, and can override their values.
+A Release declares an input such as `replicas: {type: integer, default: 1}`. Its "effective" value is the first of:
+
+1. An override on the command line: `--input replicas=5`.
+2. The target's binding: `replicas: {value: 3}`, or a source such as `fromFile`.
+3. The default.
+
+`resolve_inputs` resolves a whole target, which has no overrides. `nyl render`, `nyl diff` and `nyl apply` work on one
+Release. They call `read_overrides` and `check_overrides`, and then either `binding_group` and `resolve_release` to use
+a target's bindings, or `unbound_inputs` to use none.
+
+A `fromPublication` binding reads a "state file" from the branch to which the target is published. The file is "carried"
+if the binding also has `carryFileFromWorktree`, an untracked "carry file" that nyl publishes as the state file.
 """
 
 import json
@@ -58,13 +68,17 @@ class ResolvedInputs(Struct, frozen=True):
     effective: Mapping[ReleaseAddress, Mapping[str, EffectiveInput]]
     """Every Release that declares inputs -> every input that it declares."""
     provenance: Mapping[str, str]
-    """Entries for the index's `inputs`: path or `@` key -> hex digest."""
+    """The hex digest of each source file and value, by path or by a key such as `@input/shop/web/replicas`.
+
+    These are published in the index that records how the manifests were rendered.
+    """
     state_files: tuple[CarriedFile, ...] = ()
-    """Carried state files, which are written with the tree."""
+    """The carried state files, which are written together with the manifests."""
     warnings: tuple[Diagnostic, ...] = ()
     read_state: frozenset[str] = frozenset()
+    """The paths of state files that are read but not carried. Publishing keeps them, but stops managing them."""
     suspended_state: frozenset[str] = frozenset()
-    """See `nyl.kubernetes.model.tree.RenderedTree` for both."""
+    """The paths of state files that disabled groups carry. Publishing keeps them unchanged, and still manages them."""
 
     def values(self, address: ReleaseAddress) -> dict[str, Any] | None:
         """Return the `inputs` template variable, or None if the Release declares no inputs."""
@@ -73,7 +87,7 @@ class ResolvedInputs(Struct, frozen=True):
 
 
 class ProjectSources(Struct, frozen=True, dict=True):
-    """The input sources of one target. `tree` is the source tree being rendered."""
+    """The `InputSources` of one target. `tree` has the project's files, from a commit or the working tree."""
 
     tree: WholeTree
     git_files: GitFiles
@@ -81,13 +95,13 @@ class ProjectSources(Struct, frozen=True, dict=True):
     open_state: Callable[[], PublicationState]
     """Reads the publication branch."""
     artifacts: Artifacts = field(default_factory=Direct)
-    """Provides locked files according to the vendor policy."""
+    """Provides `fromGit` files from their vendored copies or fetches them, depending on the vendor policy."""
     vendor_folder: str | None = None
-    """Relative to the repository root."""
+    """The directory of vendored files, relative to the repository root."""
 
     @cached_property
     def state(self) -> PublicationState:
-        """The target's published state, loaded on first use."""
+        """The target's publication branch, loaded on first use."""
         return self.open_state()
 
     def file(self, path: str) -> SourceFile:
@@ -192,7 +206,7 @@ def check_overrides(release: ReleaseDocument, overrides: Mapping[str, Any]) -> N
 
 
 def unbound_inputs(release: ReleaseDocument, overrides: Mapping[str, Any]) -> dict[str, EffectiveInput]:
-    """Resolve inputs from validated overrides and defaults only. Raises NYL-INPUT-MISSING."""
+    """Resolve inputs without a target's bindings, from validated overrides and defaults. Raises NYL-INPUT-MISSING."""
     problems = Problems()
     inputs = {}
     for name, declaration in release.inputs.items():
@@ -215,9 +229,12 @@ def unbound_inputs(release: ReleaseDocument, overrides: Mapping[str, Any]) -> di
 def binding_group(
     target: DeploymentTarget, groups: Collection[str], containing: Collection[str], file: str, chosen: str | None = None
 ) -> str:
-    """Return the group `chosen` with --application-group, or else the only group `containing` the file.
+    """Return the ApplicationGroup whose bindings apply to the Release in `file`. Bindings are keyed by group.
 
-    Raises NYL-INPUT-BINDING if the group is unknown or ambiguous: a target never silently falls back to defaults.
+    `groups` are all groups of the target, and `containing` are those that include the file. `chosen` is the value of
+    --application-group. Without it, exactly one group must include the file.
+
+    Raises NYL-INPUT-BINDING if the group is unknown or ambiguous, instead of silently using the inputs' defaults.
     """
     names = ", ".join(sorted(groups)) or "none"
     if chosen is not None:
@@ -289,6 +306,7 @@ class _Resolution:
                     self._check_value(release, declaration, given)
                 inputs[name] = EffectiveInput(given.value, given.source, given.detail)
             elif declaration.has_default:
+                # The input has no binding, or its state file is missing.
                 detail = f"{given.detail} does not exist yet" if given is not None else ""
                 inputs[name] = EffectiveInput(declaration.default, InputSource.DEFAULT, detail)
             else:

@@ -1,7 +1,18 @@
-"""The sources of input values, and the index keys that record which inputs and state a tree was rendered with.
+"""The sources from which a DeploymentTarget reads the values of its Releases' inputs.
 
-A target's state files include those of `carryFileFromWorktree`. An owned state file that no binding refers to is
-removed like any other obsolete file.
+The target binds each input to a source, which `InputSources` reads. This binding reads from the publication branch, to
+which the target's manifests are pushed:
+
+    image:
+      fromPublication:
+        path: state/images.json                     # a "state file" on that branch
+        carryFileFromWorktree: build/images.json    # an optional "carry file", which is an untracked build output
+
+If the carry file exists, nyl reads it instead, and publishes it as the state file. Such a state file is "carried".
+
+nyl publishes an "ownership index" with the manifests. It lists the files that nyl owns, including carried state files.
+nyl deletes an owned state file when no binding refers to it any more, like any other obsolete file. The index also has
+a digest of each source and value, under its path or a key such as `@carried/state/images.json`.
 """
 
 import os
@@ -34,7 +45,10 @@ class SourceFile(Struct, frozen=True):
 
 
 class GitLock(Struct, frozen=True):
-    """A file at a locked commit. `owner` describes the lock in messages."""
+    """A `fromGit` source: a file at `commit`, which pins the branch or tag `revision`.
+
+    `owner` is for messages, such as `the binding shop/web/image of DeploymentTarget production`.
+    """
 
     repository: RepositoryLocation
     revision: str
@@ -44,12 +58,12 @@ class GitLock(Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """The file's key in the ownership index and the vendor snapshot."""
+        """The file's key in the ownership index, and among the project's vendored files."""
         return f"@git/{self.repository.url}@{self.commit}/{self.path}"
 
 
 class PublicationState(Protocol):
-    """The publication branch commit that a tree is based on."""
+    """The commit of the publication branch from which state files are read."""
 
     commit: str | None
     """None if the branch does not exist or is unknown offline."""
@@ -57,7 +71,7 @@ class PublicationState(Protocol):
     """Whether the commit comes from an earlier fetch."""
 
     def read(self, path: str) -> bytes | None:
-        """Read a regular file under the target's prefix, or return None if it does not exist."""
+        """Read a regular file under the target's `pathPrefix`, or return None if it does not exist."""
 
 
 class InputSources(Protocol):
@@ -65,10 +79,10 @@ class InputSources(Protocol):
 
     @property
     def state(self) -> PublicationState:
-        """The target's published state, accessed only if a binding needs it."""
+        """The target's publication branch, accessed only if a binding needs it."""
 
     def file(self, path: str) -> SourceFile:
-        """Read a `fromFile` source, resolving its path with `local_path`."""
+        """Read a `fromFile` source. `path` is relative to the project, or to the repository if it starts with `/`."""
 
     def git(self, lock: GitLock) -> bytes:
         """Read a `fromGit` source at its locked commit."""
@@ -81,7 +95,7 @@ class UnitValues(Struct, frozen=True):
     """The values of a target's `fromUnit` bindings. If `values` is None, all are reported as unknown."""
 
     values: Mapping[str, Mapping[str, Any]] | None = None
-    """Key `<group>/<release>` -> input -> value."""
+    """Such as `{"shop/web": {"image": "web:1.2"}}`: by the Release's key, and then by input name."""
 
     def is_known(self, key: str, name: str) -> bool:
         """Check whether a binding's value is known."""
@@ -114,7 +128,7 @@ def check_path(path: str) -> None:
 
 
 def input_key(address: ReleaseAddress, name: str) -> str:
-    """Return the key of an effective input."""
+    """Return the index key of an input's value."""
     return f"@input/{address}/{name}"
 
 
@@ -124,12 +138,12 @@ def input_digest(value: Any) -> str:
 
 
 def publication_key(path: str) -> str:
-    """Return the key of a state file read from the publication branch."""
+    """Return the index key of a state file read from the publication branch."""
     return f"@publication/{path}"
 
 
 def carried_key(path: str) -> str:
-    """Return the key of a carried state file."""
+    """Return the index key of a state file read from its carry file."""
     return f"@carried/{path}"
 
 
@@ -168,7 +182,7 @@ class CarryFiles:
 
 
 def carry_paths(target: DeploymentTarget, project_folder: str) -> frozenset[str]:
-    """Return the repository paths of a target's carry files, which do not make the working tree dirty."""
+    """Return the repository paths of a target's carry files. These do not count as uncommitted changes."""
     paths = set()
     for _, fields in publication_bindings(target):
         if "carryFileFromWorktree" in fields:
@@ -178,7 +192,7 @@ def carry_paths(target: DeploymentTarget, project_folder: str) -> frozenset[str]
 
 
 def publication_bindings(target: DeploymentTarget) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """Yield the Release key and raw fields of each `fromPublication` binding."""
+    """Yield the Release's key, `<group>/<release>`, and the unparsed fields of each `fromPublication` binding."""
     for key, raw_bindings in target.release_inputs.items():
         for raw in raw_bindings.values():
             if "fromPublication" in raw:
@@ -186,12 +200,15 @@ def publication_bindings(target: DeploymentTarget) -> Iterator[tuple[str, Mappin
 
 
 def read_state(target: DeploymentTarget) -> frozenset[str]:
-    """Return the state files that are read but not carried. They are kept, but no longer owned."""
+    """Return the paths of the state files that bindings only read, without a carry file.
+
+    If a user removes `carryFileFromWorktree` from a binding, nyl keeps the published file and stops owning it.
+    """
     return frozenset(fields["path"] for _, fields in publication_bindings(target) if not _has_carry_file(fields))
 
 
 def suspended_state(target: DeploymentTarget, disabled_groups: Collection[str]) -> frozenset[str]:
-    """Return the state files carried by disabled groups. Their ownership is preserved."""
+    """Return the paths of the state files that disabled groups carry. nyl keeps these files, and still owns them."""
     return frozenset(
         fields["path"]
         for key, fields in publication_bindings(target)
