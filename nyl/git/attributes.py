@@ -60,7 +60,7 @@ def committed_filters(
 ) -> dict[str, str]:
     """Return the filter of each path that has one, according to a commit's attributes."""
     files = attribute_files(objects, listing)
-    return _filters(repository, files, paths) if paths and _mentions(_ANY_FILTER, repository, files) else {}
+    return _filters(repository, files, paths) if paths and _attributes_match(_ANY_FILTER, repository, files) else {}
 
 
 def attribute_files(objects: ObjectReader, listing: TreeListing) -> dict[str, bytes]:
@@ -113,7 +113,7 @@ class FilteredFiles:
         self._attributes = attribute_files(objects, listing)
         self._lock = threading.Lock()
         self._contents: dict[str, bytes | UnavailableFile] = {}
-        self._missing: dict[str, UnavailableFile] = {}
+        self._not_set_up_by_filter: dict[str, UnavailableFile] = {}
 
     @cached_property
     def filters(self) -> Mapping[str, str]:
@@ -124,7 +124,7 @@ class FilteredFiles:
     @cached_property
     def lfs_files(self) -> tuple[str, ...]:
         """The files in Git LFS, whose checkouts have pointers."""
-        is_used = _mentions(_LFS, self._repository, self._attributes)
+        is_used = _attributes_match(_LFS, self._repository, self._attributes)
         found = _filters(self._repository, self._attributes, self.listing) if is_used else {}
         return tuple(path for path, name in found.items() if name == "lfs")
 
@@ -149,17 +149,18 @@ class FilteredFiles:
 
     def changed_by_attributes(self, paths: Iterable[str], checked_out: Iterable[str]) -> list[str]:
         """Return the paths whose content depends on a .gitattributes file outside the `checked_out` paths."""
-        candidates = [path for path in paths if path in self._converted]
+        candidates = [path for path in paths if path in self._convertible]
         if not candidates:
             return []
-        some = {path: self._attributes[path] for path in paths_under(self._attributes, checked_out)}
-        before, after = (self._convert(candidates, files) for files in (some, self._attributes))
-        return [path for path, old, new in zip(candidates, before, after, strict=True) if old != new]
+        partial_attributes = {path: self._attributes[path] for path in paths_under(self._attributes, checked_out)}
+        in_checkout = self._convert(candidates, partial_attributes)
+        in_clone = self._convert(candidates, self._attributes)
+        return [path for path, partial, full in zip(candidates, in_checkout, in_clone, strict=True) if partial != full]
 
     @cached_property
-    def _converted(self) -> set[str]:
+    def _convertible(self) -> set[str]:
         """The files without a filter that Git may convert when it checks them out."""
-        if not _mentions(_CONVERSION, self._repository, self._attributes):
+        if not _attributes_match(_CONVERSION, self._repository, self._attributes):
             return set()
         names = ("eol", "ident", "working-tree-encoding")
         values = _check_attributes(self._repository, self._attributes, self.listing, names)
@@ -178,36 +179,36 @@ class FilteredFiles:
             raise command_failed(arguments, result)
         return result.stdout.split(separator.encode())[1:]
 
-    def _without_filter(self, name: str) -> UnavailableFile:
-        if name not in self._missing:
+    def _not_set_up(self, name: str) -> UnavailableFile:
+        if name not in self._not_set_up_by_filter:
             is_usable = not is_required_filter(self._repository, name, lambda: self.stored_headers(name))
             fix = setup_advice(self._repository, name)
-            self._missing[name] = UnavailableFile(f"{name} is not set up", fix, is_usable)
-        return self._missing[name]
+            self._not_set_up_by_filter[name] = UnavailableFile(f"{name} is not set up", fix, is_usable)
+        return self._not_set_up_by_filter[name]
 
     def _uses_stored_content(self, name: str) -> bool:
-        return not filter_commands(self._repository, name) and self._without_filter(name).uses_stored_content
+        return not filter_commands(self._repository, name) and self._not_set_up(name).uses_stored_content
 
     def _settings(self, name: str) -> list[tuple[str, str]]:
         """Return the configuration that runs a filter in the clone, where it finds its keys and scripts."""
         root = shlex.quote(str(self._root))
         git_dir = shlex.quote(str(self._repository.git_dir))
-        enter = f"cd {root} || exit; unset GIT_WORK_TREE GIT_INDEX_FILE; export GIT_DIR={git_dir}; "
-        commands = {
-            key: (enter if key == "process" else enter.replace("%", "%%")) + command
-            for key, command in filter_commands(self._repository, name).items()
-        }
+        enter_clone = f"cd {root} || exit; unset GIT_WORK_TREE GIT_INDEX_FILE; export GIT_DIR={git_dir}; "
+        commands = {}
+        for key, command in filter_commands(self._repository, name).items():
+            prefix = enter_clone if key == "process" else enter_clone.replace("%", "%%")
+            commands[key] = prefix + command
         # Without `required`, Git returns the stored content if the filter fails. With it, Git needs a `clean` command.
         settings = {"clean": "cat", **commands, "required": "true"}
         return [(f"filter.{name}.{key}", value) for key, value in settings.items()]
 
     def _smudge(self, path: str, name: str) -> bytes | UnavailableFile:
         if not filter_commands(self._repository, name):
-            return self._without_filter(name)
+            return self._not_set_up(name)
         settings = [*self._settings(name), *_PLAIN_LINE_ENDINGS]
-        parents = {file: text for file, text in self._attributes.items() if path.startswith(file.rpartition("/")[0])}
+        attributes = {file: text for file, text in self._attributes.items() if path.startswith(file.rpartition("/")[0])}
         arguments = ("cat-file", "--filters", f"--path={path}", self.listing[path].oid)
-        with git_with_attributes(self._repository, parents, settings) as git:
+        with git_with_attributes(self._repository, attributes, settings) as git:
             result = git(*arguments)
         if result.code != 0:
             # Git's message quotes the filter's command, which can contain a password.
@@ -221,13 +222,13 @@ def content_filters(repository: Repository, files: Mapping[str, bytes], paths: I
     Git LFS is excluded, and so is a filter that the clone configures to leave checkouts unchanged, such as nbstripout.
     """
     found = _filters(repository, files, paths) if may_filter(repository, files) else {}
-    names = {name for name in set(found.values()) - {"lfs"} if not _keeps_content(repository, name)}
+    names = {name for name in set(found.values()) - {"lfs"} if not _checks_out_unchanged(repository, name)}
     return {path: name for path, name in found.items() if name in names}
 
 
 def may_filter(repository: Repository, files: Mapping[str, bytes]) -> bool:
     """Return whether the .gitattributes `files` or the clone assign a filter other than Git LFS. Starts no process."""
-    return _mentions(_OTHER_THAN_LFS, repository, files)
+    return _attributes_match(_OTHER_THAN_LFS, repository, files)
 
 
 def filter_commands(repository: Repository, name: str) -> dict[str, str]:
@@ -272,13 +273,14 @@ def _check_attributes(
     return zip(map(os.fsdecode, values[::3]), values[2::3], strict=True)
 
 
-def _mentions(pattern: re.Pattern[bytes], repository: Repository, files: Mapping[str, bytes]) -> bool:
+def _attributes_match(pattern: re.Pattern[bytes], repository: Repository, files: Mapping[str, bytes]) -> bool:
+    """Return whether `pattern` occurs in the .gitattributes `files` or in the clone's `.git/info/attributes`."""
     contents = list(files.values())
     with suppress(OSError):
         contents.append((repository.common_dir / "info" / "attributes").read_bytes())
     return any(map(pattern.search, contents))
 
 
-def _keeps_content(repository: Repository, name: str) -> bool:
+def _checks_out_unchanged(repository: Repository, name: str) -> bool:
     commands = filter_commands(repository, name)
     return bool(commands) and "process" not in commands and commands.get("smudge", "cat") == "cat"

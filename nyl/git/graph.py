@@ -18,8 +18,8 @@ from nyl.git.shallow import stored_parents
 _COMMITTED_AT = re.compile(r"^committer .*> (\d+)", re.MULTILINE)
 _PARENT = re.compile(r"^parent (\w+)", re.MULTILINE)
 _BLANK_LINES = re.compile(r"\n(?: *\n)+")
-_PULL_REQUEST = re.compile(r"Merge pull request (#\d+) from \S+")
-_NUMBER = re.compile(r" \(#\d{1,9}\)$")
+_PULL_REQUEST_MERGE = re.compile(r"Merge pull request (#\d+) from \S+")
+_PULL_REQUEST_NUMBER = re.compile(r" \(#\d{1,9}\)$")
 _LONGEST_TITLE = 120
 
 
@@ -34,7 +34,7 @@ class CommitNode(Struct, frozen=True, array_like=True):
     @property
     def is_plain_merge(self) -> bool:
         """Whether this is a merge without a pull request's number, whose title may not describe its changes."""
-        return len(self.parents) > 1 and self.title is not None and not _NUMBER.search(self.title)
+        return len(self.parents) > 1 and self.title is not None and not _PULL_REQUEST_NUMBER.search(self.title)
 
 
 class CommitGraph:
@@ -55,32 +55,32 @@ class CommitGraph:
 
     def ancestors(self, tips: Iterable[str]) -> set[str]:
         """Return the tips and their known ancestors, which include the parents of the oldest known commits."""
-        found = set[str]()
+        reached = set[str]()
         pending = list(tips)
         while pending:
             self._read_local(pending)
-            unread = []
+            not_loaded = []
             while pending:
                 commit = pending.pop()
-                if commit in found:
+                if commit in reached:
                     continue
                 if commit in self._nodes:
-                    found.add(commit)
+                    reached.add(commit)
                     pending += self._nodes[commit].parents
                 elif commit in self._absent:
-                    found.add(commit)
+                    reached.add(commit)
                 else:
-                    unread.append(commit)
-            pending = unread
-        return found
+                    not_loaded.append(commit)
+            pending = not_loaded
+        return reached
 
     def cut_off(self, commits: Set[str], excluded: Set[str]) -> dict[str, int]:
         """Return the times of those commits that have an unknown parent. `excluded` commits do not count as either."""
-        return {
-            commit: node.time
-            for commit, node in self.nodes(commits - excluded).items()
-            if any(parent not in self._nodes and parent not in excluded for parent in node.parents)
-        }
+        times = {}
+        for commit, node in self.nodes(commits - excluded).items():
+            if any(parent not in self._nodes and parent not in excluded for parent in node.parents):
+                times[commit] = node.time
+        return times
 
     def heads(self, commits: Set[str]) -> list[str]:
         """Return those commits that are not the parent of another one, newest first."""
@@ -113,11 +113,11 @@ def read_nodes(repository: Repository, tips: Collection[str]) -> dict[str, Commi
 def _title(message: str) -> str:
     """Return the subject, or the title that GitHub puts below the subject of a merge. Long ones keep their number."""
     title, *body = (" ".join(paragraph.split()) for paragraph in _BLANK_LINES.split(message.strip(), maxsplit=2))
-    if body and (merge := _PULL_REQUEST.fullmatch(title)):
+    if body and (merge := _PULL_REQUEST_MERGE.fullmatch(title)):
         title = f"{body[0]} ({merge[1]})"
     if len(title) <= _LONGEST_TITLE:
         return title
-    number = _NUMBER.search(title)
+    number = _PULL_REQUEST_NUMBER.search(title)
     ending = f"…{number[0]}" if number else "…"
     return title[: _LONGEST_TITLE - len(ending)] + ending
 

@@ -18,7 +18,8 @@ from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH, boundary, stored_parents
 from nyl.git.updates import CommitFetch, RefStore
 
-_REGULAR = b"100"
+_REGULAR_MODE_PREFIX = b"100"
+"""Matches the modes 100644 and 100755, but not those of symlinks and submodules."""
 
 MAX_SHALLOW_TIPS = 100
 """More tips are fetched with their history, because every boundary commit slows down later Git commands."""
@@ -69,18 +70,18 @@ class WrittenFile(Struct, frozen=True):
 
 def summarize_commits(repository: Repository, commits: Collection[str]) -> dict[str, CommitSummary]:
     """Summarize the commits with these full IDs that the clone has, with one process and without fetching."""
-    found = {}
-    for commit, refs, author, subject in _formatted(repository, commits, ("%H", "%D", "%an", "%s"), "--no-walk"):
+    summaries = {}
+    for commit, refs, author, subject in _commit_fields(repository, commits, ("%H", "%D", "%an", "%s"), "--no-walk"):
         tags = tuple(ref.removeprefix("tag: ") for ref in refs.split(", ") if ref.startswith("tag: "))
-        found[commit] = CommitSummary(subject, author, tags)
-    return found
+        summaries[commit] = CommitSummary(subject, author, tags)
+    return summaries
 
 
 def authors_by_trailer(repository: Repository, tips: Collection[str], trailer: str, since: int) -> dict[str, str]:
     """Map a trailer's values to the commits' authors, for the first-parent history after `since` in epoch seconds."""
     fields = (f"%(trailers:key={trailer},valueonly,unfold,separator=%x20)", "%an")
     options = ("--first-parent", f"--max-age={max(since, 0)}")
-    return {value: author for value, author in _formatted(repository, tips, fields, *options) if value}
+    return {value: author for value, author in _commit_fields(repository, tips, fields, *options) if value}
 
 
 def commit_graph(repository: Repository, tip: str, *bases: str) -> dict[str, tuple[str, ...]]:
@@ -109,17 +110,24 @@ def commits_since(remote: RefStore, commit: str, tip: str) -> list[str]:
     """
     for _ in deepening(remote, tip):
         graph = commit_graph(remote.repository, tip, commit)
-        descendants = {commit}
-        for child, parents in reversed(graph.items()):
-            if descendants.intersection(parents):
-                descendants.add(child)
-        path = [tip]
-        while path[-1] != commit:
-            path.append(next((parent for parent in graph[path[-1]] if parent in descendants), commit))
+        path = _path_back(graph, tip, commit)
         follows_first_parents = all(graph[child][:1] == (parent,) for child, parent in pairwise(path))
         if follows_first_parents or not lacks_parents(remote.repository, graph):
             break
-    return path[-2::-1]
+    return path[-2::-1]  # Reversed, and without `commit`.
+
+
+def _path_back(graph: dict[str, tuple[str, ...]], tip: str, commit: str) -> list[str]:
+    """Return the path from `tip` to `commit`, inclusive. Each step takes the first parent that contains `commit`."""
+    descendants = {commit}
+    for child, parents in reversed(graph.items()):
+        if descendants.intersection(parents):
+            descendants.add(child)
+    path = [tip]
+    while path[-1] != commit:
+        parents = graph[path[-1]]
+        path.append(next((parent for parent in parents if parent in descendants), commit))
+    return path
 
 
 def first_parents(remote: RefStore, commit: str, count: int) -> list[str]:
@@ -141,7 +149,8 @@ def commits_before_changes(repository: Repository, tip: str, paths: Sequence[str
     """Return the first parents of the last `count` local commits that changed one of the paths."""
     if not paths:
         return []
-    lines = os.fsencode("\n".join([tip, "--", *(f":(top,literal){path}" for path in paths if "\n" not in path), ""]))
+    pathspecs = [f":(top,literal){path}" for path in paths if "\n" not in path]
+    lines = os.fsencode("\n".join([tip, "--", *pathspecs, ""]))
     commits = repository.checked("rev-list", f"--max-count={count}", "--stdin", stdin=lines).decode().split()
     return [parent for commit in commits if (parent := repository.resolve(f"{commit}^"))]
 
@@ -161,10 +170,12 @@ def changed_blobs(
     for field in fields:
         if not field.startswith(b":"):
             blobs = changes[field.decode()] = []
-        elif (path := os.fsdecode(next(fields))).endswith(suffixes):
-            parts = field[1:].split()
-            versions = zip(parts[:2], parts[2:4], strict=True)
-            blobs += [(path, oid.decode()) for mode, oid in versions if mode.startswith(_REGULAR)]
+            continue
+        path = os.fsdecode(next(fields))
+        if path.endswith(suffixes):
+            old_mode, new_mode, old_oid, new_oid, _status = field[1:].split()
+            versions = ((old_mode, old_oid), (new_mode, new_oid))
+            blobs += [(path, oid.decode()) for mode, oid in versions if mode.startswith(_REGULAR_MODE_PREFIX)]
     return changes
 
 
@@ -188,11 +199,11 @@ def unpublished_files(
             commit = field.decode()
             continue
         path = os.fsdecode(next(fields))
-        # The entry has a colon for each parent, then the modes and the IDs, each with the parents' first.
-        parents = field.count(b":")
+        parent_count = field.count(b":")
         parts = field.split()
-        *earlier, oid = parts[parents + 1 : -1]
-        if path in paths and parts[parents].startswith(_REGULAR) and oid not in earlier:
+        new_mode = parts[parent_count]
+        *parent_oids, oid = parts[parent_count + 1 : -1]
+        if path in paths and new_mode.startswith(_REGULAR_MODE_PREFIX) and oid not in parent_oids:
             yield WrittenFile(commit, path, oid.decode())
 
 
@@ -212,6 +223,16 @@ def is_reachable(
     return Reachability(bool(search_history(remote, commit, searched.values(), patterns)), searched)
 
 
+def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
+    """Check whether `commit` is an ancestor of `other`, or return None if `other` or its history cannot be found.
+
+    A shallow clone fetches the files of neither. Raises NYL-REMOTE-UNAVAILABLE.
+    """
+    if not repository.is_shallow and not fetch_commit(repository, remote, other):
+        return None
+    return search_history(remote, commit, [other], (*refs, *_BRANCHES_AND_TAGS))
+
+
 def search_history(
     remote: RefStore, commit: str, tips: Collection[str], refs: Sequence[str] = _BRANCHES_AND_TAGS
 ) -> bool | None:
@@ -225,52 +246,36 @@ def search_history(
         return True
     if not repository.is_shallow:
         return False
-    tips = _peeled(repository, tips)
-    searched: dict[str, int] = {}
+    tips = _peel_tags(repository, tips)
+    requested_frontier: dict[str, int] = {}
     depths = chain(_DEPTHS, repeat(FULL_DEPTH))
     while True:
         graph = CommitGraph(repository)
-        reached = graph.ancestors(tips)
-        if commit in reached:
+        tip_history = graph.ancestors(tips)
+        if commit in tip_history:
             return True
-        behind = graph.ancestors([commit])
-        theirs = graph.cut_off(reached, behind) | {tip: 0 for tip in tips if tip not in graph and tip not in behind}
-        # A negative result is final only if no unknown ancestor of the tips could lead to the commit.
-        if not theirs:
+        commit_history = graph.ancestors([commit])
+
+        unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
+        tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
+        if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
-        if theirs == searched:  # The last request brought none of their parents.
+        if tip_frontier == requested_frontier:  # The previous round fetched none of their parents.
             return None
-        ours = graph.cut_off(behind, reached) if commit in graph else {commit: 0}
+        commit_frontier = graph.cut_off(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
+
         depth = next(depths)
-        wanted = _newest(theirs, ours, depth)
+        wanted = _newest(tip_frontier, commit_frontier, depth)
         outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
-        is_gone = outcome is CommitFetch.MISSING and commit not in graph
-        if outcome is not CommitFetch.FETCHED and wanted != theirs.keys():
-            wanted = set(theirs)
+        remote_may_lack_commit = outcome is CommitFetch.MISSING and commit not in graph
+        if outcome is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
+            wanted = set(tip_frontier)
             outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
-        # A remote that has a commit also has its ancestors.
-        if is_gone and outcome is CommitFetch.FETCHED:
+        if remote_may_lack_commit and outcome is CommitFetch.FETCHED:
             return False
         if outcome is CommitFetch.REJECTED and refs:
             remote.fetch_depth(FULL_DEPTH, *refs)
-        searched = theirs if wanted >= theirs.keys() else {}
-
-
-def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] = _BRANCHES_AND_TAGS) -> None:
-    """Deepen a shallow clone, with files, until it connects local `tip` to `commit` or to their common ancestors.
-
-    `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
-    """
-    repository = remote.repository
-    for depth in _DEPTHS:
-        if _is_local_ancestor(repository, commit, [tip]):
-            return
-        theirs = _cut_off(repository, [tip], [commit])
-        if not theirs:
-            return
-        newest = _newest(theirs, _cut_off(repository, [commit], [tip]), depth)
-        if not (_deepen(remote, newest, depth) or _deepen(remote, theirs, depth, refs)):
-            return
+        requested_frontier = tip_frontier if wanted >= tip_frontier.keys() else {}
 
 
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
@@ -278,14 +283,14 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
     known = tuple(tips)
     if _is_local_ancestor(repository, commit, known):
         return True
-    return has_records(repository) and commit in CommitGraph(repository).ancestors(_peeled(repository, known))
+    return has_records(repository) and commit in CommitGraph(repository).ancestors(_peel_tags(repository, known))
 
 
 def is_known_ancestor(repository: Repository, commit: str, tip: str) -> bool:
     """Like `is_ancestor`, but also accept a parent that a shallow clone has not fetched."""
     if _is_local_ancestor(repository, commit, [tip]):
         return True
-    return repository.is_shallow and commit in CommitGraph(repository).ancestors(_peeled(repository, [tip]))
+    return repository.is_shallow and commit in CommitGraph(repository).ancestors(_peel_tags(repository, [tip]))
 
 
 def was_on_branch(repository: Repository, commit: str, branch: str) -> bool:
@@ -297,9 +302,8 @@ def was_on_branch(repository: Repository, commit: str, branch: str) -> bool:
 def last_shared_commits(repository: Repository, commit: str, branch: str) -> list[str]:
     """Return the newest commits in a commit's local history that a local ref has or recently had."""
     reflog = repository.git("rev-list", "--walk-reflogs", "--max-count=200", branch, "--").stdout.decode().split()
-    # `git clone` writes no reflog entry, so the first value appears only as the old side of the oldest entry.
-    first = repository.resolve(f"{branch}@{{{len(reflog)}}}") if reflog else None
-    tips = filter(None, (branch, *reflog, first))
+    initial = repository.resolve(f"{branch}@{{{len(reflog)}}}") if reflog else None
+    tips = filter(None, (branch, *reflog, initial))
     return repository.git("merge-base", "--all", commit, *tips).stdout.decode().split()
 
 
@@ -314,8 +318,19 @@ def _fetch_merge_bases(remote: RefStore, commit: str, other: str) -> Iterator[st
     if not repository.is_shallow:
         yield from repository.git("merge-base", "--all", commit, other).stdout.decode().split()
         return
-    bases = _search_merge_bases(remote, *(repository.resolve(each) or each for each in (commit, other)))
+    bases = _search_merge_bases(remote, repository.resolve(commit) or commit, repository.resolve(other) or other)
     yield from (base for base in bases if fetch_commit(repository, remote, base))
+
+
+def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:
+    if search_history(remote, commit, [other]):
+        return [commit]
+    if search_history(remote, other, [commit]):
+        return [other]
+    graph = CommitGraph(remote.repository)
+    candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
+    # One candidate can lead to another through commits that neither search needed.
+    return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
 
 
 def combined_merge_bases(remote: RefStore, commit: str, other: str) -> tuple[str, ...]:
@@ -335,25 +350,23 @@ def combined_merge_bases(remote: RefStore, commit: str, other: str) -> tuple[str
     return (combined,)
 
 
-def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[str]:
-    if search_history(remote, commit, [other]):
-        return [commit]
-    if search_history(remote, other, [commit]):
-        return [other]
-    graph = CommitGraph(remote.repository)
-    candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
-    # One candidate can lead to another through commits that neither search needed.
-    return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
+def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] = _BRANCHES_AND_TAGS) -> None:
+    """Deepen a shallow clone, with files, until it connects local `tip` to `commit` or to their common ancestors.
 
-
-def precedes(repository: Repository, remote: RefStore, commit: str, other: str, refs: Sequence[str]) -> bool | None:
-    """Check whether `commit` is an ancestor of `other`, or return None if `other` or its history cannot be found.
-
-    A shallow clone fetches the files of neither. Raises NYL-REMOTE-UNAVAILABLE.
+    `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
-    if not repository.is_shallow and not fetch_commit(repository, remote, other):
-        return None
-    return search_history(remote, commit, [other], (*refs, *_BRANCHES_AND_TAGS))
+    repository = remote.repository
+    for depth in _DEPTHS:
+        if _is_local_ancestor(repository, commit, [tip]):
+            return
+        tip_frontier = _frontier(repository, [tip], excluded=[commit])
+        if not tip_frontier:
+            return
+        commit_frontier = _frontier(repository, [commit], excluded=[tip])
+        if _deepen(remote, _newest(tip_frontier, commit_frontier, depth), depth):
+            continue
+        if not _deepen(remote, tip_frontier, depth, fallback=refs):
+            return
 
 
 def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
@@ -364,8 +377,8 @@ def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
     repository = remote.repository
     if not (local and repository.is_shallow) or repository.resolve(commit) is not None:
         return
-    if remote.request_commits({commit, *_cut_off(repository, local)}, _NEARBY_DEPTH) is CommitFetch.FETCHED:
-        search_history(remote, commit, local, ())
+    if remote.request_commits({commit, *_frontier(repository, local)}, _NEARBY_DEPTH) is CommitFetch.FETCHED:
+        search_history(remote, commit, local, refs=())  # Records the commits in between.
 
 
 def fetch_commit(repository: Repository, remote: RefStore, commit: str) -> bool:
@@ -388,7 +401,7 @@ def last_change(remote: RefStore, tip: str, path: str) -> str | None:
     for _ in deepening(remote, tip):
         commit = repository.checked("rev-list", "-1", tip, "--", f":(top,literal){path}").decode().strip()
         # At a shallow boundary, every file appears to be new.
-        if commit not in _cut_off(repository, [tip]):
+        if commit not in _frontier(repository, [tip]):
             return commit or None
     return None
 
@@ -397,7 +410,7 @@ def deepening(remote: RefStore, commit: str) -> Iterator[None]:
     """Yield immediately, and again after each fetch of more of a commit's history, until it is complete."""
     yield
     for depth in _DEPTHS:
-        if not _deepen(remote, _cut_off(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
+        if not _deepen(remote, _frontier(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
             return
         yield
 
@@ -417,25 +430,25 @@ def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> 
     # A shallow clone cannot find the merge base, so the three trees get a minimal history.
     revisions = (f"{commit}^{{tree}}" for commit in (base, ours, theirs))
     base_tree, *trees = repository.checked("rev-parse", *revisions).decode().split()
-    _, *sides = writer.write([_preview(base_tree), *(_preview(tree, Earlier(0)) for tree in trees)])
+    _, *sides = writer.write([_temporary_commit(base_tree), *(_temporary_commit(tree, Earlier(0)) for tree in trees)])
     merged = repository.git("merge-tree", "--write-tree", *sides)
     if merged.code != 0:
         return None
-    return writer.write([_preview(merged.stdout.decode().strip(), ours, theirs)])[0]
+    return writer.write([_temporary_commit(merged.stdout.decode().strip(), ours, theirs)])[0]
 
 
 def squash_commit(repository: Repository, commit: str, parent: str) -> str:
     """Write an unreferenced commit that has the files of `commit` and follows `parent`."""
     tree = repository.checked("rev-parse", f"{commit}^{{tree}}").decode().strip()
-    return CommitWriter(repository).write([_preview(tree, parent)])[0]
+    return CommitWriter(repository).write([_temporary_commit(tree, parent)])[0]
 
 
-def _preview(tree: str, *parents: str | Earlier) -> CommitSpec:
+def _temporary_commit(tree: str, *parents: str | Earlier) -> CommitSpec:
     return CommitSpec(b"nyl: preview merge\n", _AUTHOR, 0, parents, tree=tree, is_temporary=True)
 
 
-def _cut_off(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
-    """Return the timestamps of the commits with hidden parents that are reachable from `tips` but not `excluded`."""
+def _frontier(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
+    """Map the commits with hidden parents to their timestamps, in the history of `tips` but not of `excluded`."""
     shallow = boundary(repository)
     entries = map(str.split, _rev_list(repository, tips, excluded, "--timestamp") if shallow else ())
     times = {oid: int(time) for time, oid in entries if oid in shallow}
@@ -449,7 +462,9 @@ def _rev_list(repository: Repository, tips: Iterable[str], excluded: Iterable[st
     return repository.checked("rev-list", *options, stdin=revisions.encode()).decode().splitlines()
 
 
-def _formatted(repository: Repository, tips: Collection[str], fields: Sequence[str], *options: str) -> list[list[str]]:
+def _commit_fields(
+    repository: Repository, tips: Collection[str], fields: Sequence[str], *options: str
+) -> list[list[str]]:
     """Return the formatted fields of each listed commit. Tips that are not the ID of a local commit are skipped."""
     revisions = "".join(f"{tip}\n" for tip in tips if re.fullmatch("[0-9a-f]{40}|[0-9a-f]{64}", tip))
     if not revisions:
@@ -471,10 +486,12 @@ def _depth_for(commits: Collection[str], depth: int) -> int:
     return depth if len(commits) <= MAX_SHALLOW_TIPS else FULL_DEPTH
 
 
-def _newest(theirs: Mapping[str, int], ours: Mapping[str, int], depth: int) -> set[str]:
+def _newest(tip_frontier: Mapping[str, int], commit_frontier: Mapping[str, int], depth: int) -> set[str]:
     """Choose the boundary commits to deepen next, given their timestamps. The choice never decides a result."""
-    since = max(min(ours.values()), min(theirs.values())) if ours and _DEPTHS[0] < depth < FULL_DEPTH else 0
-    return {oid for oid, time in {**theirs, **ours}.items() if time >= since}
+    since = 0
+    if commit_frontier and _DEPTHS[0] < depth < FULL_DEPTH:
+        since = max(min(commit_frontier.values()), min(tip_frontier.values()))
+    return {oid for oid, time in {**tip_frontier, **commit_frontier}.items() if time >= since}
 
 
 def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
@@ -486,10 +503,10 @@ def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str])
     return oid is not None and oid in _rev_list(repository, known, [f"{oid}^@"])
 
 
-def _peeled(repository: Repository, tips: Collection[str]) -> list[str]:
+def _peel_tags(repository: Repository, tips: Collection[str]) -> list[str]:
     """Replace the local annotated tags among `tips` with their commits."""
     commits = _rev_list(repository, tips, (), "--no-walk") if tips else []
-    others = set(tips).difference(commits)
+    others = set(tips).difference(commits)  # Tags, and objects that the clone lacks. The latter are kept.
     options = ("--no-walk", "--objects", "--no-object-names", "--filter=tree:0")
     tags = _rev_list(repository, others, (), *options) if others else []
     return [*commits, *others.difference(tags)]

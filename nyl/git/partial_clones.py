@@ -79,13 +79,12 @@ def fetch_files(repository: Repository, commit: str, paths: Iterable[str] | None
 
 
 def _promisor(repository: Repository) -> str | None:
-    named = repository.config("extensions.partialClone")
-    marked = (
-        setting.name.removeprefix("remote.").removesuffix(".promisor")
-        for setting in repository.settings.settings
-        if setting.name.startswith("remote.") and setting.name.endswith(".promisor") and setting.value == "true"
-    )
-    return named or next(marked, None)
+    if remote := repository.config("extensions.partialClone"):
+        return remote
+    for setting in repository.settings.settings:
+        if setting.name.startswith("remote.") and setting.name.endswith(".promisor") and setting.value == "true":
+            return setting.name.removeprefix("remote.").removesuffix(".promisor")
+    return None
 
 
 def _missing(repository: Repository, oids: Iterable[str]) -> list[str]:

@@ -27,7 +27,7 @@ from nyl.git.refs import without_credentials
 if TYPE_CHECKING:
     from git.cmd import Git
 
-_KEPT = frozenset(
+_INHERITED_GIT_VARIABLES = frozenset(
     {
         "GIT_SSH",
         "GIT_SSH_COMMAND",
@@ -41,7 +41,7 @@ _KEPT = frozenset(
         "GIT_CONFIG_NOSYSTEM",
     }
 )
-_KEPT_PREFIXES = ("GIT_SSL_", "GIT_HTTP_", "GIT_PYTHON_")
+_INHERITED_GIT_PREFIXES = ("GIT_SSL_", "GIT_HTTP_", "GIT_PYTHON_")
 _COMMAND_SCOPE = ("GIT_CONFIG_COUNT", "GIT_CONFIG_KEY_", "GIT_CONFIG_VALUE_")
 
 _NO_HOOKS = ("core.hooksPath", "/dev/null")
@@ -82,8 +82,8 @@ DEFAULT_TIMEOUT = 60.0
 _LOW_SPEED = 10
 """The bytes per second below which an HTTP request counts as stalled. A server's keepalive packets stay below it."""
 
-_QUIET_SECONDS = 2.0
-_WATCH_SECONDS = 0.2
+_SLOW_SECONDS = 2.0
+_POLL_SECONDS = 0.2
 
 _CLEANUP_SECONDS = 2.0
 """The time between SIGTERM and SIGKILL."""
@@ -192,7 +192,7 @@ class Gateway(Struct, frozen=True):
         """
         process = self.start(arguments, cwd, extra)
         try:
-            stdout, stderr, code = _await(process, stdin, timeout, on_slow, watch)
+            stdout, stderr, code = _wait_for_exit(process, stdin, timeout, on_slow, watch)
         except BaseException:
             stop(process)
             raise
@@ -218,7 +218,7 @@ def git_environment(environ: Mapping[str, str]) -> dict[str, str]:
     GIT_INDEX_FILE, identities and dates are removed. Prompts, translations and optional locks are disabled. Signing,
     hooks, pruning, implicit pushes and garbage collection are overridden after the user's GIT_CONFIG_COUNT entries.
     """
-    kept = {name: value for name, value in environ.items() if not name.startswith("GIT_") or _is_kept(name)}
+    kept = {name: value for name, value in environ.items() if not name.startswith("GIT_") or _is_inherited(name)}
     kept.update(
         LC_ALL="C",
         LANGUAGE="C",
@@ -229,7 +229,7 @@ def git_environment(environ: Mapping[str, str]) -> dict[str, str]:
     )
     # Any command can fetch in a partial clone.
     kept = low_speed_variables(int(DEFAULT_TIMEOUT)) | kept
-    return with_config(kept, (*_passed_config(environ), *_OVERRIDES))
+    return with_config(kept, (*_command_scope_settings(environ), *_OVERRIDES))
 
 
 def low_speed_variables(seconds: int) -> dict[str, str]:
@@ -348,12 +348,12 @@ def _import_gitpython() -> "type[Git]":
 
 def _with_users_hooks(variables: Mapping[str, str]) -> dict[str, str]:
     """Remove the core.hooksPath override, so that Git reports the user's hooks directory."""
-    settings = [setting for setting in _passed_config(variables) if setting != _NO_HOOKS]
+    settings = [setting for setting in _command_scope_settings(variables) if setting != _NO_HOOKS]
     kept = {name: value for name, value in variables.items() if not name.startswith(_COMMAND_SCOPE)}
     return with_config(kept, settings)
 
 
-def _passed_config(environ: Mapping[str, str]) -> list[tuple[str, str]]:
+def _command_scope_settings(environ: Mapping[str, str]) -> list[tuple[str, str]]:
     count = environ.get("GIT_CONFIG_COUNT", "")
     if not count.isdecimal():
         return []
@@ -361,7 +361,7 @@ def _passed_config(environ: Mapping[str, str]) -> list[tuple[str, str]]:
     return [(name, value) for name, value in pairs if name and value is not None]
 
 
-def _await(
+def _wait_for_exit(
     process: Process, stdin: bytes, timeout: float | None, on_slow: Callable[[], None] | None, watch: Watch | None
 ) -> tuple[bytes, bytes, int]:
     if timeout is None and on_slow is None and watch is None:
@@ -373,7 +373,7 @@ def _await(
     began = time.monotonic()
     while True:
         try:
-            return *process.communicate(timeout=_WATCH_SECONDS), process.returncode
+            return *process.communicate(timeout=_POLL_SECONDS), process.returncode
         except TimeoutExpired as running:
             stderr = running.stderr or b""
         elapsed = time.monotonic() - began
@@ -381,7 +381,7 @@ def _await(
         if is_overdue or (watch is not None and watch(stderr)):
             stop(process)
             return b"", f"timed out after {timeout or round(elapsed):g} seconds".encode(), TIMED_OUT
-        if on_slow is not None and elapsed >= _QUIET_SECONDS:
+        if on_slow is not None and elapsed >= _SLOW_SECONDS:
             on_slow()
             on_slow = None
 
@@ -391,5 +391,5 @@ def _feed(pipe: IO[bytes], data: bytes) -> None:
         pipe.write(data)
 
 
-def _is_kept(name: str) -> bool:
-    return name in _KEPT or name.startswith(_KEPT_PREFIXES)
+def _is_inherited(name: str) -> bool:
+    return name in _INHERITED_GIT_VARIABLES or name.startswith(_INHERITED_GIT_PREFIXES)

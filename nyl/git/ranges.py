@@ -34,53 +34,56 @@ def commit_range(remote: RefStore, old: str, new: str) -> CommitRange | None:
         if not all(fetch_commit(repository, remote, commit) for commit in (old, new)):
             return None
         nodes = read_nodes(repository, [f"{old}...{new}"])
-        return CommitRange(_titled(_walk(nodes, new)), _titled(_walk(nodes, old)))
-    # This side is first, because it fails early if a force push has dropped `old`.
-    removed = _search(remote, old, new)
+        return CommitRange(_to_list(_walk(nodes, new)), _to_list(_walk(nodes, old)))
+    removed = _commits_only_in(remote, old, new)
     if removed is None:
         return None
-    added = _search(remote, new, old)
+    added = _commits_only_in(remote, new, old)
     if added is None:
         return None
-    return CommitRange(_titled(added), _titled(removed))
+    return CommitRange(_to_list(added), _to_list(removed))
 
 
-def _search(remote: RefStore, tip: str, other: str) -> dict[str, CommitNode] | None:
-    """Walk the commits of `tip` that `other` lacks, and extend a shallow clone's graph until that result is final."""
+def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, CommitNode] | None:
+    """Return the commits that `tip` contains and `other` does not, or None if their history is unavailable.
+
+    Each round walks the shallow clone's graph from `tip`, and then fetches the first thing that the result lacks.
+    """
     requested = set[str]()
-    checked = set[str]()
+    checked_against_other = set[str]()
     while True:
         graph = CommitGraph(remote.repository)
-        reached = graph.ancestors([tip])
-        shared = graph.ancestors([other])
-        is_lost = other not in graph and other not in reached
-        if is_lost and (requested or checked):
+        tip_history = graph.ancestors([tip])
+        other_history = graph.ancestors([other])
+        is_first_round = not (requested or checked_against_other)
+        is_other_unknown = other not in graph and other not in tip_history
+        if is_other_unknown and not is_first_round:
             return None
-        walked = _walk(graph.nodes(reached - shared), tip)
-        unknown = {tip, *(parent for node in walked.values() for parent in _followed(node))} - walked.keys() - shared
+        walked = _walk(graph.nodes(tip_history - other_history), tip)
+        parents = {parent for node in walked.values() for parent in _followed_parents(node)}
+        unknown = {tip, *parents} - walked.keys() - other_history
         # nyl 0.5.0 recorded no titles.
         untitled = {commit for commit, node in walked.items() if node.title is None}
-        if (unknown | untitled) & requested:
+        if (unknown | untitled) & requested:  # An earlier round already tried to fetch them.
             return None
         if unknown:
-            search_history(remote, other, unknown, ())
+            search_history(remote, other, unknown, refs=())
             requested |= unknown
         elif untitled:
             remote.request_graph(untitled, 1)
             requested |= untitled
-        elif doubtful := _oldest(walked, other) - checked:
-            # `other` may still contain them, through history that is not fetched yet.
-            if any(search_history(remote, commit, [other], ()) is None for commit in doubtful):
+        elif unchecked := _oldest_commits(walked, other) - checked_against_other:
+            if any(search_history(remote, commit, [other], refs=()) is None for commit in unchecked):
                 return None
-            checked |= doubtful
+            checked_against_other |= unchecked
         else:
             return walked
 
 
-def _oldest(walked: Mapping[str, CommitNode], other: str) -> set[str]:
-    """Return the commits that follow neither `other` nor another walked commit."""
-    later = {other, *walked}
-    return {commit for commit, node in walked.items() if later.isdisjoint(node.parents)}
+def _oldest_commits(walked: Mapping[str, CommitNode], other: str) -> set[str]:
+    """Return the walked commits that have no walked parent, except for the children of `other`."""
+    walked_or_other = {other, *walked}
+    return {commit for commit, node in walked.items() if walked_or_other.isdisjoint(node.parents)}
 
 
 def _walk(nodes: Mapping[str, CommitNode], tip: str) -> dict[str, CommitNode]:
@@ -91,21 +94,24 @@ def _walk(nodes: Mapping[str, CommitNode], tip: str) -> dict[str, CommitNode]:
     while queue:
         _, _, commit = heappop(queue)
         walked[commit] = nodes[commit]
-        for parent in _followed(nodes[commit]):
+        for parent in _followed_parents(nodes[commit]):
             if parent in nodes and parent not in seen:
                 seen.add(parent)
                 heappush(queue, (-nodes[parent].time, len(seen), parent))
     return walked
 
 
-def _followed(node: CommitNode) -> tuple[str, ...]:
+def _followed_parents(node: CommitNode) -> tuple[str, ...]:
     return node.parents if node.is_plain_merge else node.parents[:1]
 
 
-def _titled(walked: Mapping[str, CommitNode]) -> tuple[TitledCommit, ...]:
-    """Omit merges such as `Merge branch 'main'`, unless there is nothing else. A merge can have changes of its own."""
+def _to_list(walked: Mapping[str, CommitNode]) -> tuple[TitledCommit, ...]:
+    """Return the commits with their titles, omitting merges such as `Merge branch 'main'`.
+
+    If there are only such merges, they are kept, because a merge can have changes of its own.
+    """
     commits = [TitledCommit(commit, node.title or "") for commit, node in walked.items()]
-    described = [each for each in commits if not _has_default_title(walked[each.commit])]
+    described = [titled for titled in commits if not _has_default_title(walked[titled.commit])]
     return tuple(described or commits)
 
 
