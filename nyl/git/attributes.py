@@ -1,4 +1,12 @@
-"""Read files as a clone has them: after a filter such as git-crypt, or a conversion such as `eol=crlf`."""
+"""Read files as a clone has them: after a filter such as git-crypt, or a conversion such as `eol=crlf`.
+
+Suppose that .gitattributes has the line `secrets.tfvars filter=git-crypt`. Git then *stores* the file encrypted. On
+checkout, the filter's `smudge` command decrypts it, and on `git add`, its `clean` command encrypts it. A filter can
+have one `process` command for both instead. A unit that read the stored content would deploy ciphertext.
+
+`FilteredFiles.filters` lists a commit's filtered files, and `FilteredFiles.read` runs the filter for one of them. If
+the filter fails, or is not set up in the clone's Git configuration, `read` returns an `UnavailableFile`.
+"""
 
 import os
 import posixpath
@@ -21,6 +29,7 @@ from nyl.git.trees import TreeListing, paths_under
 
 ATTRIBUTES_FILE = ".gitattributes"
 _NO_FILTER = (b"unspecified", b"unset", b"set", b"")
+"""The values of `git check-attr filter` that are not a filter's name."""
 _ANY_FILTER = re.compile(rb"\sfilter=")
 _LFS = re.compile(rb"\sfilter=lfs(\s|$)")
 _OTHER_THAN_LFS = re.compile(rb"\sfilter=(?!lfs(\s|$))")
@@ -40,7 +49,7 @@ class UnavailableFile(Struct, frozen=True):
     """A file whose filter is not set up or failed."""
 
     problem: str
-    """Continues "the Git filter", as in `git-crypt is not set up`."""
+    """The filter's name and its problem, such as `git-crypt is not set up` or `sops failed`."""
     fix: str
     uses_stored_content: bool = False
     """Whether units may read the file as Git stores it."""
@@ -123,7 +132,7 @@ class FilteredFiles:
 
     @cached_property
     def lfs_files(self) -> tuple[str, ...]:
-        """The files in Git LFS, whose checkouts have pointers."""
+        """The files in Git LFS. A unit's checkout has their pointer files instead of their contents."""
         is_used = _attributes_match(_LFS, self._repository, self._attributes)
         found = _filters(self._repository, self._attributes, self.listing) if is_used else {}
         return tuple(path for path, name in found.items() if name == "lfs")
@@ -137,18 +146,25 @@ class FilteredFiles:
 
     @cached_property
     def checkout_settings(self) -> tuple[tuple[str, str], ...]:
-        """The configuration with which Git in a checkout filters these files as the clone does, or fails."""
+        """The Git configuration for a unit's checkout, so that `git reset --hard` there does not write ciphertext.
+
+        Git runs each filter as the clone does, and fails if it cannot. A filter is omitted if it is not set up and
+        units may read its files as Git stores them.
+        """
         names = (name for name in sorted(set(self.filters.values())) if not self._uses_stored_content(name))
         return tuple(setting for name in names for setting in self._settings(name))
 
     def stored_headers(self, name: str) -> Iterable[bytes]:
-        """Return the first kilobytes of the files that Git stores through a filter."""
+        """Return the first kilobytes of the stored content of each file that has the filter `name`."""
         oids = (self.listing[path].oid for path, other in self.filters.items() if other == name)
         with ObjectReader(self._repository) as objects:
             return objects.read_headers(oids).values()
 
     def changed_by_attributes(self, paths: Iterable[str], checked_out: Iterable[str]) -> list[str]:
-        """Return the paths whose content depends on a .gitattributes file outside the `checked_out` paths."""
+        """Return the `paths` that have different bytes in a checkout of only `checked_out` than in a full clone.
+
+        For example, a checkout of only `vpc/` lacks the root's .gitattributes, and so ignores its `*.bat eol=crlf`.
+        """
         candidates = [path for path in paths if path in self._convertible]
         if not candidates:
             return []
@@ -169,7 +185,9 @@ class FilteredFiles:
         return {path for path in files if "\n" not in path}  # `git cat-file --batch` reads lines
 
     def _convert(self, paths: Iterable[str], attributes: Mapping[str, bytes]) -> list[bytes]:
-        # The size in the default header is that of the stored content, so it cannot separate the results.
+        """Return the content that Git would check out for each path, given the .gitattributes files `attributes`."""
+        # Git's default header has the size before conversion, which does not show where a result ends. So use a random
+        # string as the header, and split the output there.
         separator = os.urandom(16).hex()
         arguments = ("cat-file", "--filters", f"--batch={separator}")
         requests = os.fsencode("".join(f"{self.listing[path].oid} {path}\n" for path in paths))
@@ -196,6 +214,7 @@ class FilteredFiles:
         enter_clone = f"cd {root} || exit; unset GIT_WORK_TREE GIT_INDEX_FILE; export GIT_DIR={git_dir}; "
         commands = {}
         for key, command in filter_commands(self._repository, name).items():
+            # Git expands `%f` in `clean` and `smudge` commands, so a `%` in the directories must be escaped there.
             prefix = enter_clone if key == "process" else enter_clone.replace("%", "%%")
             commands[key] = prefix + command
         # Without `required`, Git returns the stored content if the filter fails. With it, Git needs a `clean` command.
@@ -206,12 +225,13 @@ class FilteredFiles:
         if not filter_commands(self._repository, name):
             return self._not_set_up(name)
         settings = [*self._settings(name), *_PLAIN_LINE_ENDINGS]
+        # Only the .gitattributes files in the path's parent directories can apply.
         attributes = {file: text for file, text in self._attributes.items() if path.startswith(file.rpartition("/")[0])}
         arguments = ("cat-file", "--filters", f"--path={path}", self.listing[path].oid)
         with git_with_attributes(self._repository, attributes, settings) as git:
             result = git(*arguments)
         if result.code != 0:
-            # Git's message quotes the filter's command, which can contain a password.
+            # Omit Git's message, because it quotes the filter's command, which can contain a password.
             return UnavailableFile(f"{name} failed", f"run `git {shlex.join(arguments)}` to see the error")
         return result.stdout
 
@@ -238,9 +258,10 @@ def filter_commands(repository: Repository, name: str) -> dict[str, str]:
 
 
 def is_required_filter(repository: Repository, name: str, stored: Callable[[], Iterable[bytes]]) -> bool:
-    """Return whether a filter's files are unusable without it, given their `stored` contents.
+    """Return whether a filter's files are unusable without it. `stored` returns their contents as Git stores them.
 
-    Git uses the stored content unless the filter is `required`. Ciphertext would be deployed unnoticed.
+    If a filter is not set up, Git checks out the stored content, unless the filter is marked `required`. nyl also
+    requires a filter whose name or files suggest encryption, or a unit could deploy ciphertext unnoticed.
     """
     if repository.config(f"filter.{name}.required") not in _FALSE or _ENCRYPTION_TOOL.search(name):
         return True

@@ -1,7 +1,10 @@
 """The commit graph of a shallow clone, extended by commits that were fetched without their files.
 
-Such commits cannot be stored in the clone, which would then be corrupt or partial. Only their parents, times and titles
-are recorded, in `.git/nyl/commits`. A commit never changes, so a record is never outdated, and is safe to delete.
+To check whether one commit is an ancestor of another, nyl fetches the commits in between without their files. Storing
+those in the clone would make it corrupt or partial. Instead, `record_nodes` writes their parents, times and titles to
+`.git/nyl/commits`, and `CommitGraph` combines these records with the clone's own commits.
+
+A commit never changes, so a record is never outdated. Records are safe to delete, because nyl fetches them again.
 """
 
 import hashlib
@@ -29,16 +32,23 @@ class CommitNode(Struct, frozen=True, array_like=True):
     time: int
     parents: tuple[str, ...]
     title: str | None = None
-    """The subject, or the title and number of a merged pull request. None in a record of nyl 0.5.0."""
+    """The subject, or a merged pull request's title, as in `Add a bucket (#12)`. None if nyl 0.5.0 wrote the record."""
 
     @property
     def is_plain_merge(self) -> bool:
-        """Whether this is a merge without a pull request's number, whose title may not describe its changes."""
+        """Whether this is a merge whose title does not end in a pull request's number, such as `Merge branch 'main'`.
+
+        Unlike a pull request's title, such a title may not describe the merged changes.
+        """
         return len(self.parents) > 1 and self.title is not None and not _PULL_REQUEST_NUMBER.search(self.title)
 
 
 class CommitGraph:
-    """The commits that a clone has or has recorded. Never fetches."""
+    """The parents of the *known* commits: those that a clone has or has recorded. Never fetches.
+
+    Call `ancestors` first, and pass its results to the other methods. They see only the records and the commits that
+    `ancestors` has loaded from the clone.
+    """
 
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
@@ -46,17 +56,18 @@ class CommitGraph:
         self._absent: set[str] = set()
 
     def __contains__(self, commit: str) -> bool:
-        """Check whether the parents of a commit that `ancestors` returned are known."""
+        """Check whether a commit is known."""
         return commit in self._nodes
 
     def nodes(self, commits: Iterable[str]) -> dict[str, CommitNode]:
-        """Return the known ones among the commits that `ancestors` returned."""
+        """Return the nodes of `commits`, skipping unknown commits."""
         return {commit: self._nodes[commit] for commit in commits if commit in self._nodes}
 
     def ancestors(self, tips: Iterable[str]) -> set[str]:
-        """Return the tips and their known ancestors, which include the parents of the oldest known commits."""
+        """Return the tips and their ancestors. Each path ends at a root or at an unknown commit, which is included."""
         reached = set[str]()
         pending = list(tips)
+        # A recorded commit can have a parent that only the clone has. Each round loads those with one Git process.
         while pending:
             self._read_local(pending)
             not_loaded = []
@@ -75,7 +86,10 @@ class CommitGraph:
         return reached
 
     def cut_off(self, commits: Set[str], excluded: Set[str]) -> dict[str, int]:
-        """Return the times of those commits that have an unknown parent. `excluded` commits do not count as either."""
+        """Return the commits at which the known history ends, because a parent is unknown, with their times.
+
+        `excluded` is history that the caller does not need. Commits and parents in it are ignored.
+        """
         times = {}
         for commit, node in self.nodes(commits - excluded).items():
             if any(parent not in self._nodes and parent not in excluded for parent in node.parents):
@@ -111,7 +125,11 @@ def read_nodes(repository: Repository, tips: Collection[str]) -> dict[str, Commi
 
 
 def _title(message: str) -> str:
-    """Return the subject, or the title that GitHub puts below the subject of a merge. Long ones keep their number."""
+    """Return the subject, shortened if necessary. A shortened title keeps its pull request number.
+
+    GitHub's merge subject, `Merge pull request #12 from org/branch`, is replaced by the pull request's title, which is
+    the message's second paragraph.
+    """
     title, *body = (" ".join(paragraph.split()) for paragraph in _BLANK_LINES.split(message.strip(), maxsplit=2))
     if body and (merge := _PULL_REQUEST_MERGE.fullmatch(title)):
         title = f"{body[0]} ({merge[1]})"
@@ -148,6 +166,7 @@ def _recorded_nodes(repository: Repository) -> dict[str, CommitNode]:
             recorded = json.decode(path.read_bytes(), type=dict[str, CommitNode])
         except (OSError, DecodeError):
             continue  # Its commits are fetched again.
+        # A record without a title must not replace one that has a title.
         nodes |= {commit: node for commit, node in recorded.items() if node.title is not None or commit not in nodes}
     return nodes
 

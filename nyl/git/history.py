@@ -1,7 +1,21 @@
 """Query commit history: ancestry, changed files, commit objects, and merges without a working tree.
 
-A shallow clone fetches history only behind the boundary commits that could change the result. `git fetch --deepen` and
-`--unshallow` would deepen every ref, including the state. To compare commits, it fetches no files: see `graph.py`.
+CI often has a shallow clone. To check that the source commit D descends from the deployed commit A, nyl needs B and C:
+
+    A <- B <- C <- D    The clone has only D. D is a *boundary commit*: Git hides its parents.
+
+History is fetched only behind the boundary commits that could change the result, because `git fetch --deepen` and
+`--unshallow` would deepen every ref, including nyl's state. A `remote` offers two ways to fetch commits by ID:
+
+* `request_graph` fetches no files, and records the commits only in nyl's `CommitGraph`. That is enough to compare them.
+* `request_commits` *deepens* the clone: it fetches commits with their files, so that Git commands can read them.
+
+If a remote rejects requests by commit ID, the whole history of some refs is fetched instead. Functions without a
+`remote` parameter use only the history that the clone has. There are several ways to check ancestry:
+
+    is_ancestor, is_known_ancestor    never fetch, so a shallow clone can give a false negative
+    search_history                    fetches until the result is certain
+    precedes, is_reachable            call `search_history` for one commit, or for the remote's refs
 """
 
 import os
@@ -22,9 +36,9 @@ _REGULAR_MODE_PREFIX = b"100"
 """Matches the modes 100644 and 100755, but not those of symlinks and submodules."""
 
 MAX_SHALLOW_TIPS = 100
-"""More tips are fetched with their history, because every boundary commit slows down later Git commands."""
+"""A request for more commits than this fetches their whole history, because every boundary commit slows down Git."""
 
-# The commits to fetch behind the boundary in each round. Growing depths keep the number of round trips small.
+# How many commits each round fetches behind the boundary. Growing depths keep the number of round trips small.
 _DEPTHS = (32, 128, 512, 2048, 8192, 8192, 32768, FULL_DEPTH)
 _NEARBY_DEPTH = 4
 _BRANCHES_AND_TAGS = ("refs/heads/*", "refs/tags/*")
@@ -53,7 +67,7 @@ class CommitFacts(Struct, frozen=True):
 
 
 class CommitSummary(Struct, frozen=True):
-    """What people recognize a commit by."""
+    """The details by which a person recognizes a commit."""
 
     subject: str
     author: str = ""
@@ -69,7 +83,7 @@ class WrittenFile(Struct, frozen=True):
 
 
 def summarize_commits(repository: Repository, commits: Collection[str]) -> dict[str, CommitSummary]:
-    """Summarize the commits with these full IDs that the clone has, with one process and without fetching."""
+    """Summarize commits, given their full IDs, with one Git process. Skip those that the clone lacks."""
     summaries = {}
     for commit, refs, author, subject in _commit_fields(repository, commits, ("%H", "%D", "%an", "%s"), "--no-walk"):
         tags = tuple(ref.removeprefix("tag: ") for ref in refs.split(", ") if ref.startswith("tag: "))
@@ -78,7 +92,7 @@ def summarize_commits(repository: Repository, commits: Collection[str]) -> dict[
 
 
 def authors_by_trailer(repository: Repository, tips: Collection[str], trailer: str, since: int) -> dict[str, str]:
-    """Map a trailer's values to the commits' authors, for the first-parent history after `since` in epoch seconds."""
+    """Map each value of a trailer to its commit's author. Follow first parents back to the Unix time `since`."""
     fields = (f"%(trailers:key={trailer},valueonly,unfold,separator=%x20)", "%an")
     options = ("--first-parent", f"--max-age={max(since, 0)}")
     return {value: author for value, author in _commit_fields(repository, tips, fields, *options) if value}
@@ -160,13 +174,14 @@ def changed_blobs(
 ) -> dict[str, list[tuple[str, str]]]:
     """Compare pairs of commits, and return the paths and blob IDs of both versions of each changed regular file.
 
-    The result is keyed by each pair's first commit.
+    Only paths that end in one of the `suffixes` count. The result is keyed by each pair's first commit.
     """
     lines = "".join(f"{commit} {other}\n" for commit, other in pairs).encode()
     output = repository.checked("diff-tree", "--stdin", "-r", "-z", "--raw", "--no-renames", "--always", stdin=lines)
     changes: dict[str, list[tuple[str, str]]] = {}
     fields = iter(output.split(b"\0")[:-1])
     blobs = list[tuple[str, str]]()
+    # Each pair's first commit is followed by two fields per file: `:100644 100644 OLD_ID NEW_ID M`, and the path.
     for field in fields:
         if not field.startswith(b":"):
             blobs = changes[field.decode()] = []
@@ -182,9 +197,10 @@ def changed_blobs(
 def unpublished_files(
     repository: Repository, tip: str, published: Collection[str], paths: Collection[str]
 ) -> Iterator[WrittenFile]:
-    """Yield the versions of some files, oldest first, that neither `published` nor a remote-tracking ref reaches.
+    """Yield the versions of `paths` that the unpublished commits of `tip` introduce, oldest first.
 
-    A merge introduces only a version that none of its parents has.
+    A commit is published if the `published` commits or a remote-tracking ref contain it. A merge introduces a version
+    only if none of its parents has that version.
     """
     if not paths:
         return
@@ -199,6 +215,7 @@ def unpublished_files(
             commit = field.decode()
             continue
         path = os.fsdecode(next(fields))
+        # An entry has one colon per parent. For a merge: `::MODE1 MODE2 NEW_MODE ID1 ID2 NEW_ID STATUS`.
         parent_count = field.count(b":")
         parts = field.split()
         new_mode = parts[parent_count]
@@ -238,8 +255,11 @@ def search_history(
 ) -> bool | None:
     """Check whether `commit` is reachable from `tips`, or return None if their history is unavailable.
 
-    A shallow clone fetches commits without their files, until the histories meet. `refs` are fetched if the remote
-    rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
+    A shallow clone fetches commits without their files, in rounds. The known history of the tips and that of `commit`
+    each have a *frontier*: the commits with a parent that is still unknown. Each round fetches behind both frontiers,
+    until the tips reach `commit`, or until every path from the tips has ended or joined the ancestors of `commit`.
+
+    `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
     repository = remote.repository
     if _is_local_ancestor(repository, commit, tips):
@@ -256,6 +276,7 @@ def search_history(
             return True
         commit_history = graph.ancestors([commit])
 
+        # A frontier maps commits to their timestamps. A commit that is itself unknown has the timestamp 0.
         unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
         tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
@@ -268,9 +289,11 @@ def search_history(
         wanted = _newest(tip_frontier, commit_frontier, depth)
         outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
         remote_may_lack_commit = outcome is CommitFetch.MISSING and commit not in graph
+        # One unavailable commit fails the whole request, so retry with only the tips' frontier.
         if outcome is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
             wanted = set(tip_frontier)
             outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
+        # The remote has the tips' frontier, and so all of its ancestors. It lacks `commit`, which cannot be among them.
         if remote_may_lack_commit and outcome is CommitFetch.FETCHED:
             return False
         if outcome is CommitFetch.REJECTED and refs:
@@ -279,7 +302,10 @@ def search_history(
 
 
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
-    """Check whether `commit` is reachable from a tip, without fetching. A shallow clone can give a false negative."""
+    """Check whether `commit` is reachable from a tip, without fetching. A shallow clone can give a false negative.
+
+    The commits that earlier searches recorded in the `CommitGraph` count too.
+    """
     known = tuple(tips)
     if _is_local_ancestor(repository, commit, known):
         return True
@@ -287,21 +313,25 @@ def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> boo
 
 
 def is_known_ancestor(repository: Repository, commit: str, tip: str) -> bool:
-    """Like `is_ancestor`, but also accept a parent that a shallow clone has not fetched."""
+    """Like `is_ancestor`, but read a shallow clone's `CommitGraph` even if no search has recorded commits in it.
+
+    The graph knows the parents of boundary commits. In the module's example, C is therefore a known ancestor of D.
+    """
     if _is_local_ancestor(repository, commit, [tip]):
         return True
     return repository.is_shallow and commit in CommitGraph(repository).ancestors(_peel_tags(repository, [tip]))
 
 
 def was_on_branch(repository: Repository, commit: str, branch: str) -> bool:
-    """Check whether a local branch once contained the commit, by the test of `git push --force-if-includes`."""
+    """Check whether a local branch once contained the commit, by its reflog, as `git push --force-if-includes` does."""
     reflog = repository.git("rev-list", "--walk-reflogs", "--max-count=200", branch, "--")
     return is_ancestor(repository, commit, reflog.stdout.decode().split())
 
 
 def last_shared_commits(repository: Repository, commit: str, branch: str) -> list[str]:
-    """Return the newest commits in a commit's local history that a local ref has or recently had."""
+    """Return the merge bases of `commit` and the ref `branch`, counting the ref's earlier positions in its reflog."""
     reflog = repository.git("rev-list", "--walk-reflogs", "--max-count=200", branch, "--").stdout.decode().split()
+    # `git clone` writes no reflog entry. The cloned position is only the value from before the oldest entry.
     initial = repository.resolve(f"{branch}@{{{len(reflog)}}}") if reflog else None
     tips = filter(None, (branch, *reflog, initial))
     return repository.git("merge-base", "--all", commit, *tips).stdout.decode().split()
@@ -329,12 +359,15 @@ def _search_merge_bases(remote: RefStore, commit: str, other: str) -> Iterable[s
         return [other]
     graph = CommitGraph(remote.repository)
     candidates = graph.heads(graph.ancestors([commit]) & graph.ancestors([other]))
-    # One candidate can lead to another through commits that neither search needed.
+    # A candidate may still be an ancestor of another candidate, through commits that neither search has fetched.
     return (base for base in candidates if not search_history(remote, base, set(candidates) - {base}))
 
 
 def combined_merge_bases(remote: RefStore, commit: str, other: str) -> tuple[str, ...]:
-    """Return the merge bases as one unreferenced merge, like `git merge`. If that fails, return them separately."""
+    """Return the merge bases of two commits. If there are several, merge them into one, as `git merge` does.
+
+    No ref points to that merge. If the bases cannot be merged, they are returned separately.
+    """
     bases = tuple(_fetch_merge_bases(remote, commit, other))
     if len(bases) < 2:
         return bases
@@ -370,9 +403,10 @@ def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] =
 
 
 def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
-    """Try to fetch a missing commit's files, and compare it with the `local` commits of a shallow clone.
+    """Try to fetch a commit that a shallow clone lacks, with its files and the history that connects it to `local`.
 
-    If it is one of their last few ancestors, one round trip does both. Raises NYL-REMOTE-UNAVAILABLE.
+    This prepares a later ancestry check against the `local` commits. If `commit` is one of their last few ancestors,
+    one round trip fetches everything. Raises NYL-REMOTE-UNAVAILABLE.
     """
     repository = remote.repository
     if not (local and repository.is_shallow) or repository.resolve(commit) is not None:
@@ -384,7 +418,7 @@ def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
 def fetch_commit(repository: Repository, remote: RefStore, commit: str) -> bool:
     """Fetch a missing commit and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE.
 
-    A shallow clone or mirror receives no history, unless the remote rejects the commit ID.
+    A shallow repository receives the commit without its history, unless the remote rejects the commit ID.
     """
     if repository.resolve(commit) is not None:
         return True
@@ -407,7 +441,10 @@ def last_change(remote: RefStore, tip: str, path: str) -> str | None:
 
 
 def deepening(remote: RefStore, commit: str) -> Iterator[None]:
-    """Yield immediately, and again after each fetch of more of a commit's history, until it is complete."""
+    """Yield immediately, and again after each fetch of more of a commit's history, until it is complete.
+
+    Callers repeat a local query in `for _ in deepening(remote, commit)`, and leave the loop when they have a result.
+    """
     yield
     for depth in _DEPTHS:
         if not _deepen(remote, _frontier(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
@@ -427,7 +464,7 @@ def parse_commit(commit: str, content: bytes) -> CommitFacts:
 def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> str | None:
     """Write an unreferenced three-way merge. Return None on a conflict, or if Git is older than 2.38."""
     writer = CommitWriter(repository)
-    # A shallow clone cannot find the merge base, so the three trees get a minimal history.
+    # Git may not find the merge base in a shallow clone. So copy the commits, with `base` as the parent of both sides.
     revisions = (f"{commit}^{{tree}}" for commit in (base, ours, theirs))
     base_tree, *trees = repository.checked("rev-parse", *revisions).decode().split()
     _, *sides = writer.write([_temporary_commit(base_tree), *(_temporary_commit(tree, Earlier(0)) for tree in trees)])
@@ -438,7 +475,7 @@ def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> 
 
 
 def squash_commit(repository: Repository, commit: str, parent: str) -> str:
-    """Write an unreferenced commit that has the files of `commit` and follows `parent`."""
+    """Write an unreferenced commit that has the files of `commit`, and `parent` as its only parent."""
     tree = repository.checked("rev-parse", f"{commit}^{{tree}}").decode().strip()
     return CommitWriter(repository).write([_temporary_commit(tree, parent)])[0]
 
@@ -476,7 +513,7 @@ def _commit_fields(
 
 
 def _deepen(remote: RefStore, commits: Collection[str], depth: int, fallback: Sequence[str] = ()) -> bool:
-    """Fetch the history behind boundary commits, or else all of the `fallback` refs. Return whether any arrived."""
+    """Fetch behind boundary commits, or the `fallback` refs if the remote rejects IDs. Return whether any arrived."""
     if remote.request_commits(commits, _depth_for(commits, depth)) is CommitFetch.REJECTED and fallback:
         remote.fetch_depth(FULL_DEPTH, *fallback)
     return not boundary(remote.repository).issuperset(commits)
@@ -487,7 +524,11 @@ def _depth_for(commits: Collection[str], depth: int) -> int:
 
 
 def _newest(tip_frontier: Mapping[str, int], commit_frontier: Mapping[str, int], depth: int) -> set[str]:
-    """Choose the boundary commits to deepen next, given their timestamps. The choice never decides a result."""
+    """Choose the commits behind which a round fetches, given the timestamps of both frontiers.
+
+    If one frontier has reached March and the other only June, commits from before June wait until that side catches
+    up. The first round and the rounds of full depth take all commits, so a wrong timestamp never changes a result.
+    """
     since = 0
     if commit_frontier and _DEPTHS[0] < depth < FULL_DEPTH:
         since = max(min(commit_frontier.values()), min(tip_frontier.values()))
@@ -499,7 +540,8 @@ def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str])
     if commit in known:
         return True
     oid = repository.resolve(commit) if known else None
-    # Walk from the tips. Excluding them instead would stop early if commit times are out of order.
+    # List the tips' history down to the commit's parents (`^@`). The reverse query, `git rev-list COMMIT --not TIPS`,
+    # would stop early if commit times are out of order.
     return oid is not None and oid in _rev_list(repository, known, [f"{oid}^@"])
 
 

@@ -79,6 +79,7 @@ def fetch_files(repository: Repository, commit: str, paths: Iterable[str] | None
 
 
 def _promisor(repository: Repository) -> str | None:
+    """Return the name of the remote from which a partial clone fetches its missing objects."""
     if remote := repository.config("extensions.partialClone"):
         return remote
     for setting in repository.settings.settings:

@@ -1,6 +1,13 @@
 """Run Git processes in a predictable, non-interactive environment, with timeouts and guaranteed cleanup.
 
-Git is started directly, except for mirrors. Only they use GitPython, which is slow to import.
+    gateway = Gateway.from_environ(environ)
+    result = gateway.run(["rev-parse", "HEAD"], directory, timeout=10)
+
+`git_environment` builds the environment. `Gateway.run` waits for Git, and does not raise if Git fails: the caller can
+pass the result to `command_failed`. `Gateway.start` returns a running process, which the caller must `stop`.
+
+Git is normally started with `Popen`. GitPython is slow to import, so it is used only for *mirrors*, which are nyl's
+bare copies of repositories other than the project's.
 """
 
 import os
@@ -43,6 +50,7 @@ _INHERITED_GIT_VARIABLES = frozenset(
 )
 _INHERITED_GIT_PREFIXES = ("GIT_SSL_", "GIT_HTTP_", "GIT_PYTHON_")
 _COMMAND_SCOPE = ("GIT_CONFIG_COUNT", "GIT_CONFIG_KEY_", "GIT_CONFIG_VALUE_")
+"""The variables of Git's *command scope*. Like `git -c`, their settings override all configuration files."""
 
 _NO_HOOKS = ("core.hooksPath", "/dev/null")
 _OVERRIDES = (
@@ -123,7 +131,7 @@ class GitCalls(Struct):
 def _start_at_once(
     arguments: Sequence[str], cwd: Path, variables: Mapping[str, str], _unset: frozenset[str]
 ) -> Process:
-    """Start Git directly."""
+    """Start Git with `Popen`. `variables` is its whole environment, so no variable has to be unset."""
     return Popen(
         ["git", *arguments], cwd=cwd, env=variables, stdin=PIPE, stdout=PIPE, stderr=PIPE, start_new_session=True
     )
@@ -137,9 +145,12 @@ class Gateway(Struct, frozen=True):
     calls: GitCalls = msgspec.field(default_factory=GitCalls)
     start_git: Start = _start_at_once
     is_cancelled: Callable[[], bool] = lambda: False
-    """Returns whether the command was cancelled, which stops its slow transfers."""
+    """Returns whether the nyl command was cancelled. Network commands check this to stop a slow fetch."""
     deadline: float | None = None
-    """The `time.monotonic` at which optional transfers are stopped. They are not retried."""
+    """The `time.monotonic()` value at which network commands are stopped, without a retry.
+
+    It is set for fetches that nyl can continue without.
+    """
 
     @classmethod
     def from_environ(cls, environ: Mapping[str, str], calls: GitCalls | None = None) -> "Gateway":
@@ -163,7 +174,7 @@ class Gateway(Struct, frozen=True):
         return replace(self, start_git=_start_with_gitpython)
 
     def with_users_hooks(self) -> "Gateway":
-        """Return a copy that does not override core.hooksPath."""
+        """Return a copy in which Git finds the user's hooks, which are otherwise disabled through core.hooksPath."""
         return replace(self, variables=_with_users_hooks(self.variables))
 
     def start(self, arguments: Sequence[str], cwd: Path, extra: Mapping[str, str] | None = None) -> Process:
@@ -200,7 +211,7 @@ class Gateway(Struct, frozen=True):
 
 
 def gitpython_commands(run: Callable[..., object]) -> "Git":
-    """Return GitPython's command API, with each command supervised by `run(*arguments)`. Raises OSError."""
+    """Return GitPython's command API, in which `git.fetch("origin")` calls `run("fetch", "origin")`. Raises OSError."""
     _import_gitpython()
     from git.cmd import Git
 
@@ -212,11 +223,14 @@ def gitpython_commands(run: Callable[..., object]) -> "Git":
 
 
 def git_environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment variables for Git processes.
+    """Return the environment variables for Git processes, so that Git behaves the same wherever nyl is started.
 
-    Only the GIT_* variables for transports, trust and configuration files are kept. A hook's GIT_DIR and
-    GIT_INDEX_FILE, identities and dates are removed. Prompts, translations and optional locks are disabled. Signing,
-    hooks, pruning, implicit pushes and garbage collection are overridden after the user's GIT_CONFIG_COUNT entries.
+    Most GIT_* variables are removed, such as GIT_AUTHOR_DATE, or the GIT_DIR and GIT_INDEX_FILE that Git sets for a
+    hook. Those for transports, TLS and configuration files are inherited. Prompts, translations and optional locks
+    are turned off.
+
+    The user's command-scope settings are kept too, but nyl's overrides come later and take precedence. They disable
+    hooks, signing, pruning, implicit pushes and garbage collection.
     """
     kept = {name: value for name, value in environ.items() if not name.startswith("GIT_") or _is_inherited(name)}
     kept.update(
@@ -227,7 +241,7 @@ def git_environment(environ: Mapping[str, str]) -> dict[str, str]:
         GIT_NO_REPLACE_OBJECTS="1",
         GCM_INTERACTIVE="never",
     )
-    # Any command can fetch in a partial clone.
+    # Every command gets a limit for stalled transfers, because in a partial clone any command can fetch objects.
     kept = low_speed_variables(int(DEFAULT_TIMEOUT)) | kept
     return with_config(kept, (*_command_scope_settings(environ), *_OVERRIDES))
 
@@ -281,7 +295,7 @@ def start_failed(error: OSError) -> NylError:
 
 def stop(process: Process) -> None:
     """Stop a Git process and its process group. Git removes its lock files on SIGTERM, so that signal comes first."""
-    # Git's children, such as ssh and remote helpers, would otherwise keep running with its pipes open.
+    # Signal the whole group. Git's children, such as ssh, would otherwise keep running with Git's pipes open.
     signal_group(process.pid, signal.SIGTERM)
     deadline = time.monotonic() + _CLEANUP_SECONDS
     try:
@@ -335,7 +349,8 @@ def _start_with_gitpython(
 
 def _import_gitpython() -> "type[Git]":
     with _import_lock:
-        # The import runs `git version` in nyl's process group. The child inherits this mask, so Ctrl-C cannot kill it.
+        # Importing GitPython runs `git version` in nyl's process group, where Ctrl-C would kill it. Block the signals,
+        # because the child process inherits the mask.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, CANCELLING_SIGNALS)
         try:
             from git.cmd import Git
@@ -367,7 +382,7 @@ def _wait_for_exit(
     if timeout is None and on_slow is None and watch is None:
         return *process.communicate(stdin), process.returncode
     if stdin:
-        # `communicate` sends no more input after it has timed out once.
+        # Write from a thread, because `communicate` sends no more input after it has timed out once.
         threading.Thread(target=_feed, args=(process.stdin, stdin), daemon=True).start()
         process.stdin = None
     began = time.monotonic()

@@ -1,4 +1,13 @@
-"""List the commits by which two versions differ, from the history that ancestry checks fetch anyway."""
+"""List the commits that a deployment adds and removes when it moves from one source commit to another.
+
+    A <- B <- C <- D    From the hotfix H to D, the commits D and C are added, and H is removed.
+         ^--- H
+
+A merged pull request is listed as one commit with the pull request's title. Any other merge is a *plain merge*. Its
+title may not describe its changes, so the commits that it merges are listed too.
+
+A shallow clone uses its `CommitGraph`, which often has these commits already, from an earlier ancestry check.
+"""
 
 from collections.abc import Mapping
 from heapq import heappop, heappush
@@ -35,6 +44,7 @@ def commit_range(remote: RefStore, old: str, new: str) -> CommitRange | None:
             return None
         nodes = read_nodes(repository, [f"{old}...{new}"])
         return CommitRange(_to_list(_walk(nodes, new)), _to_list(_walk(nodes, old)))
+    # Search from `old` first, because that search fails early if a force push has dropped `old`.
     removed = _commits_only_in(remote, old, new)
     if removed is None:
         return None
@@ -62,17 +72,19 @@ def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, Commit
         walked = _walk(graph.nodes(tip_history - other_history), tip)
         parents = {parent for node in walked.values() for parent in _followed_parents(node)}
         unknown = {tip, *parents} - walked.keys() - other_history
-        # nyl 0.5.0 recorded no titles.
+        # nyl 0.5.0 recorded commits without their titles.
         untitled = {commit for commit, node in walked.items() if node.title is None}
         if (unknown | untitled) & requested:  # An earlier round already tried to fetch them.
             return None
         if unknown:
+            # The walk stopped before it joined the history of `other`. The search adds the commits to the graph.
             search_history(remote, other, unknown, refs=())
             requested |= unknown
         elif untitled:
             remote.request_graph(untitled, 1)
             requested |= untitled
         elif unchecked := _oldest_commits(walked, other) - checked_against_other:
+            # `other` may still contain these commits, through history that is not fetched yet.
             if any(search_history(remote, commit, [other], refs=()) is None for commit in unchecked):
                 return None
             checked_against_other |= unchecked
@@ -90,6 +102,7 @@ def _walk(nodes: Mapping[str, CommitNode], tip: str) -> dict[str, CommitNode]:
     """Follow the history from `tip` for as long as it is in `nodes`, in the order of `git log`."""
     walked = {}
     seen = {tip}
+    # Each entry has the negated time, the order of discovery and the commit, so the newest commit is popped first.
     queue = [(0, 0, tip)] if tip in nodes else []
     while queue:
         _, _, commit = heappop(queue)
