@@ -31,7 +31,7 @@ from typing import Any
 
 from nyl.core.structs import replace
 from nyl.project.units import SCRIPT_KIND
-from nyl.state.model.documents import Attempts, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
+from nyl.state.model.documents import Attempts, Claims, Data, DesiredUnit, ObservedUnit, Producer, Receipt, Work
 from nyl.state.model.snapshot import former_names
 from nyl.units.outcomes import FailureCategory
 
@@ -214,8 +214,8 @@ def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: 
     `previous` and `observed` are from before the execution, so earlier attempts remain.
     """
     if previous is None or not may_exist(previous, observed):
-        # The unit is new, so it gives up the claims that it reserved. If none were recorded, they stay None.
-        return replace(started, attempts=Attempts(started=False), claims=None if started.claims is None else {})
+        no_claims: Claims | None = None if started.claims is None else {}
+        return replace(started, attempts=Attempts(started=False), claims=no_claims)
     restored = _with_earlier_spec(earlier=previous, newest=started)
     return with_known_attempts(restored, observed)
 
@@ -255,7 +255,7 @@ def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) ->
     attempts = attempts_of(document, observed)
     # For a unit with a receipt, `attempts_of` infers `started=False` anyway. Without a receipt, it would infer True.
     if not attempts.started and observed.receipt is not None:
-        return document
+        return document  # A unit with a receipt has no attempts by default, so there is nothing to store.
     return replace(document, attempts=attempts)
 
 
@@ -289,12 +289,12 @@ def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit
     return replace(
         earlier,
         unit=newest.unit,
+        former_names=former_names(newest),
+        hold=newest.hold,
         lifecycle=newest.lifecycle,
         deletion=newest.deletion,
-        hold=newest.hold,
         twin=newest.twin,
         spared_since=newest.spared_since,
-        former_names=former_names(newest),
         spec=_with_safeguards(earlier.spec, newest.spec),
         resolved_spec=_with_safeguards(earlier.resolved_spec, newest.resolved_spec),
     )
