@@ -9,11 +9,11 @@ but both may exist. Each start record therefore has the field `attempts`, which 
     succeeded        the desired document of the last success, here the one with A
     producers        the producers of that success and of the attempts
     source_commit    the commit of the last attempt
-    other_teardown   whether an attempt had other `TEARDOWN_INPUTS`, so that the teardown warns about leftovers like B
+    other_teardown   whether an attempt changed `TEARDOWN_INPUTS`; the teardown then warns that B may remain
     versions         in a preview, the documents of a script's attempts, so that each can be torn down
 
-The field names the receipt that it follows, and becomes *void* with a newer receipt. Always read it with `attempts_of`,
-which checks that. These functions update it:
+`attempts` also identifies the unit's receipt at that time, and is *void* once the unit has a newer receipt. Always read
+the field with `attempts_of`, which ignores void attempts. These functions update it:
 
     start_record            before an execution
     with_teardown_copy      before the execution of a preview's script
@@ -70,9 +70,11 @@ def has_attempt(document: DesiredUnit | None, observed: ObservedUnit | None) -> 
 
 
 def applied_states(document: DesiredUnit | None, observed: ObservedUnit | None) -> frozenset[str]:
-    """Return the Terraform states that a unit's last success left behind, each as "lineage 4f2a, serial 5"."""
-    # `observed.claims` has these values. However, an interrupted plan (an attempt) and `nyl exec` (`repair`) overwrite
-    # them with the serial that they find, although no one has checked that state's resources.
+    """Return the Terraform states as the unit's last success wrote them, such as {"lineage 4f2a, serial 5"}.
+
+    Each of the unit's claims records one. The set is empty after an attempt or `nyl exec` (a `repair`), because even an
+    interrupted plan overwrites the claim with the serial that it finds, without checking that state's resources.
+    """
     if observed is None or observed.repair or has_attempt(document, observed):
         return frozenset()
     return frozenset(lineage_and_serial for lineage_and_serial in observed.claims.values() if lineage_and_serial)
@@ -86,19 +88,19 @@ def may_exist(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
 
 def last_success(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit | None:
-    """Return the document last recorded while the unit was current, or None if there is none or it was not kept."""
+    """Return the document that belongs to a unit's receipt. None without a receipt, or if it was overwritten."""
     if observed is None or observed.receipt is None:
         return None
     if successful_document := attempts_of(document, observed).succeeded:
         return successful_document
-    # No attempt saved the successful document, so this one counts only if it still matches the receipt.
+    # No copy was saved. `document` itself is the successful one if it has the receipt's execution key.
     if document.execution_key != observed.receipt.execution_key:
         return None
     return replace(document, attempts=None)
 
 
 def is_reverted(key: str | None, observed: ObservedUnit | None) -> bool:
-    """Return whether a unit is back at the key of its last success, after an unsuccessful execution of another key."""
+    """Return whether a failed or uncertain change was reverted, so that the execution key is the receipt's again."""
     if observed is None or observed.receipt is None or observed.condition is None:
         return False
     if observed.condition.work is not Work.EXECUTION:
@@ -107,7 +109,10 @@ def is_reverted(key: str | None, observed: ObservedUnit | None) -> bool:
 
 
 def is_unproven(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether a script has no recorded spec that succeeded, so that it may name someone else's resources."""
+    """Return whether a unit is a script without a recorded successful spec, which makes its teardown unsafe.
+
+    If the script failed because its database already existed, the teardown would delete someone else's database.
+    """
     return document.unit.kind == SCRIPT_KIND and last_success(document, observed) is None
 
 
@@ -211,9 +216,10 @@ def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> 
 def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document that replaces the start record of an execution which failed before its first effect.
 
-    `previous` and `observed` are from before the execution, so earlier attempts remain.
+    `started` is that start record. `previous` and `observed` are from before the execution, so earlier attempts remain.
     """
     if previous is None or not may_exist(previous, observed):
+        # The unit has no resources, so it gives up its claims. None means that claims were not recorded at all.
         no_claims: Claims | None = None if started.claims is None else {}
         return replace(started, attempts=Attempts(started=False), claims=no_claims)
     restored = _with_earlier_spec(earlier=previous, newest=started)
@@ -235,7 +241,7 @@ def inherit_attempts(
         db           `document`   `observed`
         database     `replaced`   `replaced_observed`, which has no condition if the run was killed
     """
-    # An attempt with the same inputs is left out, because it usually failed only because the resources already exist.
+    # Ignore an attempt with the same inputs. It usually failed only because `db` had already created the resources.
     if replaced is None or replaced.execution_key == document.execution_key:
         return document, observed
     if not has_attempt(replaced, replaced_observed):
@@ -249,11 +255,10 @@ def inherit_attempts(
 
 
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Store the result of `attempts_of`, before the condition from which it may be inferred is cleared or replaced."""
+    """Store the attempts in the document. The condition may be their only record, and is about to change."""
     if observed is None or observed.condition is None:
         return document
     attempts = attempts_of(document, observed)
-    # For a unit with a receipt, `attempts_of` infers `started=False` anyway. Without a receipt, it would infer True.
     if not attempts.started and observed.receipt is not None:
         return document  # A unit with a receipt has no attempts by default, so there is nothing to store.
     return replace(document, attempts=attempts)
@@ -285,12 +290,13 @@ def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> Desire
 
 
 def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
-    """Return `earlier`, with the unit's names, hold and safeguards, and the state of any removal, from `newest`."""
+    """Restore the `earlier` document without undoing a later rename, hold, removal or change to `_SAFEGUARDS`."""
     return replace(
         earlier,
         unit=newest.unit,
         former_names=former_names(newest),
         hold=newest.hold,
+        # These four fields describe the unit's removal.
         lifecycle=newest.lifecycle,
         deletion=newest.deletion,
         twin=newest.twin,
