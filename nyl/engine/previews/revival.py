@@ -83,21 +83,19 @@ def request_renamed_teardowns(
 def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, RenderedUnit]) -> frozenset[str]:
     """Return the recorded Commands that must be torn down first, because they drop a claim or pass it to another."""
     declared_claims = {name: named_claims(unit.spec) for name, unit in units.items() if unit.kind == SCRIPT_KIND}
-    # A unit cannot be renamed while it is being deleted, so one with a new `movedFrom` is skipped. `deployment.py` only
-    # warns if that loses its old teardown.
-    renamed = {old for name, unit in units.items() if name not in snapshot.desired for old in unit.former_names}
+    new_units = [unit for name, unit in units.items() if name not in snapshot.desired]
+    renamed = {old for unit in new_units for old in unit.former_names}
     losing = set[str]()
     for name, document in snapshot.desired.items():
         observed = snapshot.observed.get(name)
-        has_teardown = document.unit.kind == SCRIPT_KIND and "teardown" in for_teardown(document, observed).spec
-        if not has_teardown or document.hold or name in renamed:
+        if not _is_command_with_teardown(document, observed) or document.hold or name in renamed:
             continue
         new_claims = declared_claims.get(name, {})
-        # A claim maps a resource's name to its instance ID. With `ABSENT`, only the names are compared.
-        dropped = {each: ABSENT for each in script_claims(document, observed) if each not in new_claims}
-        is_taken_over = any(shared_resource(dropped, other) for other in declared_claims.values())
-        # A Command that no longer has any claims, such as a removed one, goes first only if another takes one over.
-        if dropped and (new_claims or is_taken_over):
+        dropped = {resource: ABSENT for resource in script_claims(document, observed) if resource not in new_claims}
+        if not dropped:
+            continue
+        is_claimed_by_another = any(shared_resource(dropped, claims) for claims in declared_claims.values())
+        if new_claims or is_claimed_by_another:
             losing.add(name)
     return frozenset(losing)
 
@@ -112,6 +110,10 @@ def request_claim_teardowns(snapshot: StateSnapshot, names: Set[str], request: T
         if not is_requested_or_started:
             desired[name] = replace(document, lifecycle=LifecycleState.DELETING, deletion=deletion)
     return DraftTransition(desired=desired)
+
+
+def _is_command_with_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    return document.unit.kind == SCRIPT_KIND and "teardown" in for_teardown(document, observed).spec
 
 
 def _successor_of(document: DesiredUnit, declared: Set[str]) -> str | None:

@@ -147,17 +147,17 @@ class _NewerComments:
 
     def __init__(self, planned: Destruction) -> None:
         self._planned = planned
-        self._unrelated = set[int]()  # the pull requests that did not change the unit
-        self._pending_in = defaultdict[ResourceChange, set[int]](set)  # the pull requests that list it as pending
-        self._final_values_seen = set[ResourceChange]()  # the pending destructions that a person saw as planned now
+        self._pulls_not_changing_unit = set[int]()
+        self._pulls_listing_as_pending = defaultdict[ResourceChange, set[int]](set)
+        self._reviewed_with_final_values = set[ResourceChange]()
 
     def add(self, comment: PlanComment, pending: ShownUnit) -> None:
         reviewed, _ = _reviewed_changes(self._planned, comment, pending, self._overwriters_of(comment))
-        self._final_values_seen.update(reviewed.resources)
+        self._reviewed_with_final_values.update(reviewed.resources)
         for change in pending.resources:
-            self._pending_in[change].add(comment.number)
+            self._pulls_listing_as_pending[change].add(comment.number)
         if comment.on_base:
-            self._unrelated.add(comment.number)
+            self._pulls_not_changing_unit.add(comment.number)
 
     def approved_by(self, older: PlanComment, own: ShownUnit) -> tuple[ShownUnit, list[Objection]]:
         """Return which of its `own` destructions an older comment approves, and the objections to the others."""
@@ -165,18 +165,18 @@ class _NewerComments:
         reviewed, objections = _reviewed_changes(self._planned, older, own, overwriters)
         if older.is_unattended:
             return reviewed, objections
-        # In the module's last example, this adds the replacement that pull request 3 caused and 4 showed.
-        shown_again = tuple(change for change in own.resources if self._was_shown_again(change, overwriters))
-        return reviewed | ShownUnit(resources=shown_again), objections
+        confirmed = tuple(change for change in own.resources if self._is_confirmed_later(change, overwriters))
+        return reviewed | ShownUnit(resources=confirmed), objections
 
     def _overwriters_of(self, comment: PlanComment) -> frozenset[int | None]:
         """Return the later merges and pushes that may have undone a pull request's change to the unit."""
-        return comment.overwritten_by - self._unrelated
+        return comment.overwritten_by - self._pulls_not_changing_unit
 
-    def _was_shown_again(self, change: ResourceChange, overwriters: Set[int | None]) -> bool:
+    def _is_confirmed_later(self, change: ResourceChange, overwriters: Set[int | None]) -> bool:
+        """Return whether a newer comment showed the final values of `change`, like pull request 4 in the example."""
         # A pull request that lists a destruction as pending has neither undone it nor caused it again.
-        kept_by_all_overwriters = overwriters <= self._pending_in[change]
-        return kept_by_all_overwriters and change in self._final_values_seen
+        may_have_undone_it = overwriters - self._pulls_listing_as_pending[change]
+        return not may_have_undone_it and change in self._reviewed_with_final_values
 
 
 def approved_destructions(
@@ -216,20 +216,21 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
     A run uses up the comments of its commit and of all older commits. The run that deployed the newest commit therefore
     decides. That need not be the latest run, which may have been a rollback.
     """
-    commits_behind = [_count_newer_commits(commits, run) for run in runs]
-    awaiting_retry = _count_awaiting_retry(runs, commits_behind)
-    undeployed_count = min(commits_behind[awaiting_retry:], default=len(commits))
+    final_runs = _without_runs_awaiting_retry(commits, runs)
+    undeployed_count = min((_count_newer_commits(commits, run) for run in final_runs), default=len(commits))
     return commits[:undeployed_count]
 
 
-def _count_awaiting_retry(runs: Sequence[UnitRun], commits_behind: Sequence[int]) -> int:
-    """Count the latest runs that failed and were not rolled back. They use up no comment, which their retry needs."""
+def _without_runs_awaiting_retry(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[UnitRun]:
+    """Drop the latest runs that failed and were not rolled back, because their retry still needs the comments."""
+    later_run_behind = 0
     for index, run in enumerate(runs):
-        # `index - 1` is the next run in time. It was a rollback if it is further behind the branch.
-        was_rolled_back = index > 0 and commits_behind[index - 1] > commits_behind[index]
+        commits_behind = _count_newer_commits(commits, run)
+        was_rolled_back = later_run_behind > commits_behind  # the run after this one deployed an older commit
         if was_rolled_back or not run.may_be_retried:
-            return index
-    return len(runs)
+            return runs[index:]
+        later_run_behind = commits_behind
+    return ()
 
 
 def _count_newer_commits(commits: Sequence[Commit], run: UnitRun) -> int:

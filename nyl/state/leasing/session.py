@@ -121,13 +121,13 @@ class Session:
                 self._save_first_copy()
                 raise
 
-        def save_later_results() -> None:
-            if later := batch.later():
-                own_refs.pending.update(later)
+        def save_new_results() -> None:
+            if finished_during_outage := batch.later():
+                own_refs.pending.update(finished_during_outage)
                 self._save_locally(RunState.RUNNING)
 
         # Git hosts report some internal errors as rejections, so retry those too if results are at stake.
-        outage.retry(push, rejections=bool(own_refs.pending), idle=save_later_results)
+        outage.retry(push, rejections=bool(own_refs.pending), idle=save_new_results)
         self._end_outage()
         return dict(own_refs.holds)
 
@@ -141,7 +141,7 @@ class Session:
             # An attempt whose response was lost may have recorded the start of a unit that is now held.
             withdrawn = batch.withdrawn | (held & own_refs.position.run.executing.keys())
             position, result = own_refs.push_batch(replace(batch, starting=starting, withdrawn=withdrawn))
-            if own_refs.proves(result):
+            if own_refs.proves(result):  # the response shows that the push succeeded
                 own_refs.adopt(position)
                 return
             if not result.answered:
@@ -337,17 +337,20 @@ class Session:
         raise contended(self._access.refs, _TRANSITION_TRIES)
 
     def _push_for_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        consumed = self._lease_release.consumed
-        # The lease moves in the same atomic push as the state, so a run that has lost it cannot write. It lists the
-        # imported runs, so that they are not imported again if this run dies before deleting their refs.
-        lease = replace(
+        return self._push_with_lease(transition_push, self._landed_lease(), "results")
+
+    def _landed_lease(self) -> Lease:
+        """Return a lease that lists the imported refs, to prevent a second import if this run dies before `release`."""
+        imported = self._lease_release.consumed
+        runs_kept_for_recover = tuple(sorted(imported.retired))
+        signals_refs_read = {**imported.signals, **self._own_refs.received}
+        return replace(
             successor(self.lease, LeaseState.LANDED),
-            taken_over=(),
-            consumed=consumed.runs,
-            retired=tuple(sorted(consumed.retired)),  # imported runs whose checkpoints are kept for `nyl recover`
-            received={**consumed.signals, **self._own_refs.received},  # the signals refs whose holds are recorded
+            taken_over=(),  # the transition records any `nyl lease break`
+            consumed=imported.runs,
+            retired=runs_kept_for_recover,
+            received=signals_refs_read,
         )
-        return self._push_with_lease(transition_push, lease, "results")
 
     def _push_for_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
         return self._push_with_lease(transition_push, self.lease, "amendment")
