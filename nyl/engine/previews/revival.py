@@ -2,12 +2,12 @@
 
 `deployment.py` handles these cases, in this order:
 
-1. A Command's claim changes from `db/a` to `db/b`. `commands_losing_claims` finds it, and `request_claim_teardowns` has
-   its old teardown run before the deployment.
-2. A teardown has failed, but the commit declares the unit. `revive` makes it active again for the deployment.
+1. A Command's claim changes from `db/a` to `db/b`. `commands_losing_claims` finds the Command, and
+   `request_claim_teardowns` requests the teardown of `db/a` before the deployment.
+2. An earlier command has left teardowns unfinished. `revive` withdraws those that would obstruct the deployment.
 3. `web` is renamed to `site` without `movedFrom`. The deployment records `site` as the *successor* of `web`, and skips
-   the teardown of `web`, which would delete the resources of `site`. `renamed_commands` finds the pair, and
-   `request_renamed_teardowns` has `web` torn down and `site` run again.
+   the teardown of `web`, which would delete the resources of `site`. `renamed_commands` then finds the pair, and
+   `request_renamed_teardowns` requests that teardown, and another execution of `site` to recreate the resources.
 
 The changes are returned as a `DraftTransition`, which the caller commits. `SCRIPT_KIND` is the kind Command.
 """
@@ -42,7 +42,7 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
             continue
         is_requested_or_started = is_permitted(document)
         if name in declared and is_in_progress(document):
-            # The teardown has started, so the unit runs again, with its corrected spec.
+            # The teardown has started but not finished, so the unit must run again.
             before = snapshot.observed.get(name)
             desired[name] = _must_run_again(mark_active(document), before)
             if before is not None:
@@ -53,7 +53,8 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
             # A removal of the whole preview has not reached this unit.
             desired[name] = mark_active(document)
         elif is_requested_or_started and _successor_of(document, declared):
-            # The teardown of a renamed Command must not follow its successor's execution.
+            # Case 3 did not finish. If the deployment continued this teardown, it would delete the resources that the
+            # successor has just created. Case 3 requests the teardown again afterwards.
             desired[name] = without_teardown(document)
     return DraftTransition(desired=desired, observed=observed)
 
@@ -81,8 +82,10 @@ def request_renamed_teardowns(
 
 
 def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, RenderedUnit]) -> frozenset[str]:
-    """Return the recorded Commands that must be torn down first, because they drop a claim or pass it to another."""
+    """Return the Commands that give up a claim in `units`, and must be torn down before the deployment."""
     declared_claims = {name: named_claims(unit.spec) for name, unit in units.items() if unit.kind == SCRIPT_KIND}
+    # A teardown would prevent a rename with `movedFrom`, so renamed Commands are skipped. `deployment.py` warns if
+    # their old resources are then never torn down.
     new_units = [unit for name, unit in units.items() if name not in snapshot.desired]
     renamed = {old for unit in new_units for old in unit.former_names}
     losing = set[str]()
@@ -91,9 +94,11 @@ def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, Rendered
         if not _is_command_with_teardown(document, observed) or document.hold or name in renamed:
             continue
         new_claims = declared_claims.get(name, {})
+        # Claims map resource names to instance IDs. `ABSENT` is the empty ID, so only the names are compared.
         dropped = {resource: ABSENT for resource in script_claims(document, observed) if resource not in new_claims}
         if not dropped:
             continue
+        # A Command with no claims left, such as a removed one, counts only if another Command takes over a resource.
         is_claimed_by_another = any(shared_resource(dropped, claims) for claims in declared_claims.values())
         if new_claims or is_claimed_by_another:
             losing.add(name)
@@ -101,7 +106,7 @@ def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, Rendered
 
 
 def request_claim_teardowns(snapshot: StateSnapshot, names: Set[str], request: TeardownRequested) -> DraftTransition:
-    """Request the teardown of the `commands_losing_claims`, with their recorded specs."""
+    """Request the teardown of the `commands_losing_claims`, each with the spec of its last success, if any."""
     deletion = Deletion(DeletionReason.REPLACE, DeletionIntent.TEARDOWN, requested=request)
     desired = dict[str, DesiredUnit]()
     for name in snapshot.desired.keys() & names:
@@ -124,5 +129,5 @@ def _successor_of(document: DesiredUnit, declared: Set[str]) -> str | None:
 
 
 def _must_run_again(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Record that an execution of the unchanged document has started, so that its receipt is no longer current."""
+    """Make the next reconcile run the unit. A start record that is newer than its receipt has that effect."""
     return start_record(document, previous=document, observed=observed)

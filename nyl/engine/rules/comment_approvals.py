@@ -10,8 +10,8 @@ nyl posts each pull request's plan as a comment. The comment divides a unit's de
 * Pull request 3 replaces a server, and 4 changes that server's image before 3 is deployed. They approve the replacement
   together: 3 has caused it, and 4 has shown its final values.
 
-`approved_destructions` is the entry point. A `ShownUnit` is a set of one unit's destructive changes, whether or not
-anyone saw them. `a | b` is the union of two such sets, and `a.covers(b)` tests for a superset.
+`approved_destructions` is the entry point. A `ShownUnit` is a set of one unit's destructions, from a comment or a plan.
+`a | b` is the union of two such sets, and `a.covers(b)` tests for a superset.
 """
 
 from collections import defaultdict
@@ -48,7 +48,7 @@ class UnitRun(Struct, frozen=True):
     has_failed: bool = False
     execution_key: str | None = None
     states: frozenset[str] = frozenset()
-    """The commits of nyl's state that include this run's result."""
+    """The commits of nyl's state that include this run's result. A plan that read one of them came after the run."""
 
     @property
     def may_be_retried(self) -> bool:
@@ -69,7 +69,7 @@ class PlanComment(Struct, frozen=True):
     targets: Mapping[str, str] = {}
     """A digest of each replacement's new values, by address."""
     on_base: bool = False
-    """Whether the pull request does not change the unit, so that all its work was pending."""
+    """Whether the unit is the same as on the base branch, so that the pull request causes none of its changes."""
     is_uncompared: bool = False
     """Whether the unit could not be compared with the base branch, so that it is unknown what causes its changes."""
     is_unattended: bool = False
@@ -143,7 +143,7 @@ class CommentApproval(Struct, frozen=True):
 
 
 class _NewerComments:
-    """The comments that were read so far. The newest come first, because they affect what older ones approve."""
+    """Collects the comments from newest to oldest, because a newer one affects which changes an older one approves."""
 
     def __init__(self, planned: Destruction) -> None:
         self._planned = planned
@@ -213,8 +213,8 @@ def approved_destructions(
 def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[Commit]:
     """Return the newest commits, whose comments no run has used up. Both arguments are newest first.
 
-    A run uses up the comments of its commit and of all older commits. The run that deployed the newest commit therefore
-    decides. That need not be the latest run, which may have been a rollback.
+    A run uses up the comments of its commit and of all older commits. If the commits are C, B and A, and a run has
+    deployed B, the result is C. After a rollback to A, the comments of B remain used up.
     """
     final_runs = _without_runs_awaiting_retry(commits, runs)
     undeployed_count = min((_count_newer_commits(commits, run) for run in final_runs), default=len(commits))

@@ -11,8 +11,8 @@ A command with no run ref, such as `nyl attest`, calls `conclude`, which commits
 writes a transition and keeps the lease. A run that cannot commit calls `cancel`, or `abandon` if it is already
 reporting another error. The next run then imports its results.
 
-`nyl hold` cannot take the lease during a run, so it pushes the hold to the run's "signals ref". That makes the next
-checkpoint or release fail, and the session reads the hold.
+`nyl hold` cannot take the lease during a run, so it pushes the hold to the run's "signals ref". Each checkpoint and
+the release expect that ref at its last known commit. They therefore fail after a new hold, and the session reads it.
 
 A push can succeed although its response is lost. Unless the response proves success, the session therefore fetches the
 refs (`access.look`) and inspects their commits, the `tips`. If no ref has moved, the failure was not a race but a
@@ -74,7 +74,13 @@ class Session:
         self._own_refs = OwnRefs(access, request, grant, snapshot)
         """This run's refs. `position` has their last known commits, and `pending` the results not yet pushed."""
         self._lease_release = LeaseRelease(access, self._own_refs, grant)
-        """The last push. It is prepared with `landed` (a transition was pushed) and `consumed` (refs to delete)."""
+        """Makes the last push. The session records in it how far the run has come:
+
+        landed      a transition was pushed
+        reported    the holds that the run knew at that time
+        consumed    the refs of the imported dead runs, which the release deletes
+        done        the lease was released
+        """
         self._outage = Outage(access, request.retry_timeout, request.given_up)
         self.saved: SavedCopy | None = None
         """The local copy of the run, while the remote lacks its results or has not released its lease."""
@@ -104,7 +110,8 @@ class Session:
         clock = self._access.clock
         outage = self._outage
         own_refs.pending.update(batch.checkpoints)
-        # These units do not start unless the push succeeds, although a failed push may record their start.
+        # Until the push succeeds, neither the units whose start was revoked (`withdrawn`) nor the new ones are running.
+        # A saved run must not list them as started, even if a failed push has recorded that.
         own_refs.unstarted |= batch.withdrawn.union(batch.starting)
         if outage.error is not None:
             self._save_locally(RunState.RUNNING)
@@ -221,11 +228,12 @@ class Session:
         if lease_release.done:
             return Released()
         wrote_transition = lease_release.landed
-        # If this run replaced a broken lease, and no transition has recorded the break, the release restores the broken
-        # lease. The dead runs' refs then stay too.
+        # `taken_over` lists the earlier uses of `nyl lease break` that no transition has recorded. If there are any,
+        # the release restores the broken lease, and keeps the dead runs' refs.
         has_unrecorded_break = bool(self.lease.taken_over)
         if not wrote_transition and not has_unrecorded_break:
             lease_release.consumed = self._refs_to_delete(consumes or Consumption())
+        # With a `handover`, the same push takes the next environment's lease.
         push_release = partial(lease_release.leave, self._request.handover)
         try:
             # A landed lease blocks no other run, so only a run without a transition retries during an outage.
@@ -358,6 +366,7 @@ class Session:
     def _push_with_lease(
         self, transition_push: TransitionPush, lease: Lease, label: str
     ) -> tuple[Position, PushResult]:
+        """Move the lease and the state refs in one atomic push, so that a run that has lost the lease cannot write."""
         own_refs = self._own_refs
         before = own_refs.position
         (lease_commit,) = transition_push.write(own_refs.committer.lease(lease, (before.lease_commit,)))
