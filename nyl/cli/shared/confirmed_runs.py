@@ -32,8 +32,8 @@ from nyl.report.terminal_layout import terminal_chunks
 
 def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
     """Reconcile, and ask before each loss. Returns 2 if the person declines."""
-    request = replace(request, confirmation=Confirmation())
-    earlier = Report(ReportKind.RECONCILE)
+    request = replace(request, confirmation=Confirmation())  # makes the engine stop at a plan that can lose data
+    earlier_passes = Report(ReportKind.RECONCILE)
     plans = HeldPlans()
     while True:
         cancellation = CancellationToken()
@@ -41,7 +41,7 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
             act = on_trusted_checkout(partial(_reconcile, request, plans))
             finished = perform(act, ReportKind.RECONCILE, view, cancellation=cancellation)
             question = None if cancellation.cancelled else rules.find_question(finished.report)
-            finished = replace(finished, report=rules.combined_report(earlier, finished.report))
+            finished = replace(finished, report=rules.combined_report(earlier_passes, finished.report))
             if question is None:
                 summary = partial(result_summary, local=request.local)
                 return _present(finished, plans, view, terminal_chunks, summary)
@@ -49,27 +49,27 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
             view.printed.add(filter(question.replaces, finished.report.all_diagnostics))
             return _present(finished, plans, view, partial(questions.declined_results, question), declined_summary)
         view.write("\n")
-        earlier = finished.report
-        request = rules.confirmed_request(request, earlier, question)
-        plans = HeldPlans(confirmed=question.plans.keys())
+        earlier_passes = finished.report
+        request = rules.confirmed_request(request, earlier_passes, question)
+        plans = HeldPlans(confirmed=question.plans.keys())  # the next pass does not print these plans again
 
 
 def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
     """Print a teardown's plan and ask. Returns 0 if the teardown may start, and otherwise the command's exit code."""
-    reports: list[Report] = []
+    reports: list[Report] = []  # `run_plan` returns only an exit code; this stays empty if planning raises an error
 
     def act(workspace: Workspace) -> Report:
         reports.append(_plan_teardown(workspace, request))
         return reports[0]
 
     progress = ProgressMode.PATIENT if view.progress is ProgressMode.AUTO else view.progress
-    summary = questions.teardown_losses
-    exit_code = run_plan(
-        act, replace(view, progress=progress, on_terminal=terminal_chunks, summary=summary, holds_output=True)
+    plan_view = replace(
+        view, progress=progress, on_terminal=terminal_chunks, summary=questions.teardown_losses, holds_output=True
     )
-    rows = [row for report in reports for section in report.environments for row in section.units]
+    exit_code = run_plan(act, plan_view)
+    units = [unit for report in reports for section in report.environments for unit in section.units]
     # After an error such as a mistyped unit or a policy's denial, there may be nothing to ask about.
-    if exit_code not in (Exit.OK, Exit.WAITING) and not any(map(rules.may_be_torn_down, rows)):
+    if exit_code not in (Exit.OK, Exit.WAITING) and not any(map(rules.may_be_torn_down, units)):
         return exit_code
     if not confirm(f"\nTear down {enumerated(request.units) or 'all units'} in {request.environment}?"):
         view.write("\nTeardown declined. No unit was torn down.\n")
@@ -84,8 +84,8 @@ def _reconcile(request: ReconcileRequest, plans: HeldPlans, workspace: Workspace
 
 
 def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished, plans: HeldPlans, view: View) -> bool:
-    # Report files are written when the command ends.
-    shown = replace(finished, report=rules.without_waiting_warnings(finished.report, question), targets=())
+    report = rules.without_waiting_warnings(finished.report, question)
+    shown = replace(finished, report=report, targets=())
     losses = partial(questions.reconcile_losses, question, request)
     _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
     return confirm(f"\n{questions.reconcile_prompt(question)}")
@@ -107,6 +107,5 @@ def _plan_teardown(workspace: Workspace, request: TeardownRequest) -> Report:
     selection = Selection((request.environment,))
     report = plan_teardown(workspace, selection, request.concurrency, request.units, request.source, permissions)
     (section,) = report.environments
-    # The plan does not apply --approve. The teardown itself reports the approvals that it lacks.
-    diagnostics = tuple(each for each in section.diagnostics if each.code is not Code.APPROVAL_MISSING)
+    diagnostics = tuple(problem for problem in section.diagnostics if problem.code is not Code.APPROVAL_MISSING)
     return replace(report, environments=(replace(section, diagnostics=diagnostics),))

@@ -37,7 +37,7 @@ from nyl.report.text import report_chunks, without_streamed_output
 if TYPE_CHECKING:
     from nyl.engine.run.transaction import StateOperation
 
-_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
+_UNIT_RESULT_KINDS = (ReportKind.RECONCILE, ReportKind.TEARDOWN, ReportKind.VERIFY)
 _Result = TypeVar("_Result")
 _Request = TypeVar("_Request", ReconcileRequest, TeardownRequest)
 
@@ -131,8 +131,8 @@ def perform(
     collector: _DiagnosticCollector | None = None
     targets: Sequence[Target] = ()
     environ: Mapping[str, str] = {}
-    public: Sequence[str] = ()
-    secrets: Callable[[], Sequence[str]] = tuple
+    public_variables: Sequence[str] = ()
+    read_secrets: Callable[[], Sequence[str]] = tuple
     is_streamed = False
     try:
         process = surroundings()
@@ -140,7 +140,7 @@ def perform(
         check_targets(view.targets)
         targets = view.targets
         progress = _progress(view, process)
-        with kept_stdout(), _runner_masks(view, environ, progress), progress:
+        with kept_stdout(), _forward_masks(view, environ, progress), progress:
             collector = _DiagnosticCollector(progress, view.printed)
             is_streamed = view.unit_output and streams_output(progress, holds_output=view.holds_output)
             from nyl.core.system import Spool
@@ -153,28 +153,17 @@ def perform(
                 is_local=works_locally(),
                 cancellation=cancellation,
             )
-            workspace.spool = Spool()
-            hide_values(workspace.secret_values())  # also loads the variables here, where an error is reported
-            secrets = collector.secrets = workspace.secret_values
+            workspace.spool = Spool()  # moves large texts to a temporary file
+            hide_values(workspace.secret_values())
+            read_secrets = collector.secrets = workspace.secret_values
             report = act(workspace)
-            if view.is_interactive or report.activity is not None or _has_incident(report):
-                from nyl.engine.prepare.facts import with_facts
-
-                report = with_facts(workspace, report)
-            public = _public_variables(workspace) if targets else ()
+            report = _with_commit_details(report, workspace, view)
+            public_variables = _public_variables(workspace) if targets else ()
     except (Exception, KeyboardInterrupt) as error:
         report = _error_report(kind, view, error, operation)
     received: Sequence[Diagnostic] = collector.diagnostics if collector else ()
-    if workspace is not None and workspace.overridden_states:
-        from nyl.engine.commands.advice import SafeAdvice
-
-        advice = SafeAdvice(workspace)
-        report = advice.report(report)
-        received = advice.diagnostics(received)
-    if works_locally():
-        report = local_report(report)
-        received = local_diagnostics(received)
-    return Finished(report, received, targets, environ, public, secrets(), is_streamed)
+    report, received = _with_adapted_fixes(report, received, workspace)
+    return Finished(report, received, targets, environ, public_variables, read_secrets(), is_streamed)
 
 
 def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
@@ -198,36 +187,28 @@ def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
     return code
 
 
-def _with_result_layout(view: View, kind: ReportKind) -> View:
-    """Give a result on a terminal the default layout and summary, unless the command has its own."""
-    if not view.is_interactive or view.summary is not None or kind not in _RESULT_KINDS:
-        return view
-    from nyl.report.summaries import result_summary
-    from nyl.report.terminal_layout import terminal_chunks
-
-    return replace(view, on_terminal=terminal_chunks, summary=partial(result_summary, local=works_locally()))
+def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) -> Exit:
+    """Run an operation that executes units. A signal cancels it at a safe point."""
+    cancellation = CancellationToken()
+    with cancelling_signals(cancellation.cancel):
+        return run_operation(on_trusted_checkout(reporting_approvers(act)), kind, view, cancellation=cancellation)
 
 
-def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    """Print the rollbacks and the summary last on a terminal, or on stderr after a log's progress lines."""
-    if view.is_interactive and view.summary is not None:
-        from nyl.report.quiet import quieted
-        from nyl.report.terminal_layout import terminal_rollbacks
+def run_unit_operation(act: UnitOperation[_Request], request: _Request, kind: ReportKind, view: View) -> Exit:
+    """Run the request and print its report. In GitHub Actions, look up the approvers."""
+    return run_units(lambda workspace: act(workspace, request, approver_lookup(workspace, request)), kind, view)
 
-        with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
-            if rollbacks := terminal_rollbacks(report):
-                view.write(f"\n{rollbacks}")
-            if summary := view.summary(quieted(report)):
-                view.write(f"\n{summary}")
-    elif view.form is Form.TEXT and kind in _RESULT_KINDS and view.progress is not ProgressMode.OFF:
-        # On GitHub, the job's summary names workflows instead, which do not bypass the required reviewers.
-        if "NYL_ACTION_OPERATION" not in environ:
-            _log_rollbacks(report)
-        _log_summary(report)
-    elif view.form is Form.TEXT and kind is ReportKind.STATUS:
-        _log_rollbacks(report)
-    elif view.form is Form.TEXT and report.operation == "recover" and "NYL_ACTION_OPERATION" not in environ:
-        _log_recovery(report)
+
+def run_plan(act: Callable[[Workspace], Report], view: View) -> Exit:
+    """Run a plan. A signal stops it and its tools immediately."""
+    cancellation = CancellationToken()
+
+    def interrupt(number: int) -> None:
+        cancellation.cancel(number)
+        raise KeyboardInterrupt
+
+    with cancelling_signals(interrupt):
+        return run_operation(on_trusted_checkout(act), ReportKind.PLAN, view, cancellation=cancellation)
 
 
 def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -> Exit:
@@ -235,13 +216,12 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
 
     The first signal stops it at a safe point and releases its lease. A second signal stops it immediately.
     """
-
     cancellation = CancellationToken()
-    signals = count()
+    signal_counter = count()
 
     def cancel(number: int) -> None:
-        # The second signal's handler can interrupt the first one's, so one atomic step decides which is which.
-        if next(signals) or cancellation.cancelled:
+        is_repeated = next(signal_counter) > 0
+        if is_repeated or cancellation.cancelled:
             raise KeyboardInterrupt
         cancellation.cancel(number)
 
@@ -249,10 +229,9 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
         return run_operation(act, ReportKind.OPERATION, view, operation, cancellation)
 
 
-def list_items(what: str, output: str, find: Callable[[Workspace], Sequence[Any]], nothing: str = "") -> Exit:
-    """Print records as a table, or as `details.<what>` of an OperationReport. `nothing` replaces "no <what>"."""
-    nothing = nothing or f"no {what}"
-    return show(f"get-{what}", output, find, lambda items: {what: items}, lambda items: listing_text(items, nothing))
+def run_state_operation(operation: "StateOperation", act: Callable[[Workspace], Report], output: str) -> Exit:
+    """Run a leased operation and print its report in the `-o` format."""
+    return run_leased(act, View(Form(output), environment=operation.environment), operation.name)
 
 
 def show(
@@ -263,7 +242,7 @@ def show(
     as_text: Callable[[_Result], str],
 ) -> Exit:
     """Print the result of `find` as text, or as the `details` of an OperationReport."""
-    results: list[_Result] = []
+    results: list[_Result] = []  # stays empty if `find` raises an error
 
     def act(workspace: Workspace) -> Report:
         result = find(workspace)
@@ -286,9 +265,16 @@ def show_described(
 
     def find_described(workspace: Workspace) -> tuple[_Result, Facts | None]:
         result = find(workspace)
-        return result, describe(workspace, result) if View(Form(output)).is_interactive else None
+        facts = describe(workspace, result) if View(Form(output)).is_interactive else None
+        return result, facts
 
     return show(operation, output, find_described, lambda found: as_details(found[0]), lambda found: as_text(*found))
+
+
+def list_items(what: str, output: str, find: Callable[[Workspace], Sequence[Any]], nothing: str = "") -> Exit:
+    """Print records as a table, or as `details.<what>` of an OperationReport. `nothing` replaces "no <what>"."""
+    nothing = nothing or f"no {what}"
+    return show(f"get-{what}", output, find, lambda items: {what: items}, lambda items: listing_text(items, nothing))
 
 
 def print_value(operation: str, output: str, find: Callable[[Workspace], Any]) -> Exit:
@@ -313,81 +299,24 @@ def print_documents(operation: str, output: str, find: Callable[[Workspace], Map
     return _print_text(operation, Form.JSON if as_json else Form.TEXT, find, json_text if as_json else dump)
 
 
-def run_unit_operation(act: UnitOperation[_Request], request: _Request, kind: ReportKind, view: View) -> Exit:
-    """Run the request and print its report. In GitHub Actions, look up the approvers."""
-    return run_units(lambda workspace: act(workspace, request, approver_lookup(workspace, request)), kind, view)
+def _print_text(operation: str, form: Form, find: Callable[[Workspace], Any], as_text: Callable[[Any], str]) -> Exit:
+    texts: list[str] = []
 
+    def act(workspace: Workspace) -> Report:
+        texts.append(as_text(find(workspace)))
+        return Report(ReportKind.OPERATION, operation=operation)
 
-def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) -> Exit:
-    """Run an operation that executes units. A signal cancels it at a safe point."""
-    cancellation = CancellationToken()
-    with cancelling_signals(cancellation.cancel):
-        return run_operation(on_trusted_checkout(reporting_approvers(act)), kind, view, cancellation=cancellation)
+    def stdout(report: Report) -> str:
+        fallback = json_text(report_document(report)) if form is Form.JSON else ""
+        return "".join(texts) or fallback
 
-
-def run_plan(act: Callable[[Workspace], Report], view: View) -> Exit:
-    """Run a plan. A signal stops it and its tools immediately."""
-    cancellation = CancellationToken()
-
-    def interrupt(number: int) -> None:
-        cancellation.cancel(number)
-        raise KeyboardInterrupt
-
-    with cancelling_signals(interrupt):
-        return run_operation(on_trusted_checkout(act), ReportKind.PLAN, view, cancellation=cancellation)
-
-
-def run_state_operation(operation: "StateOperation", act: Callable[[Workspace], Report], output: str) -> Exit:
-    """Run a leased operation and print its report in the `-o` format."""
-    return run_leased(act, View(Form(output), environment=operation.environment), operation.name)
-
-
-def _log_summary(report: Report) -> None:
-    """End a CI log with the summary. It goes to stderr, because scripts read piped stdout."""
-    from nyl.report.summaries import result_summary
-
-    if summary := result_summary(report, with_advice=False):
-        write_err(f"\n{summary}")
-
-
-def _log_recovery(report: Report) -> None:
-    """Explain the records that a piped `nyl recover` prints. A terminal has these sentences in their place."""
-    if stdout_is_a_terminal():
-        return
-    from nyl.report.operations import recovery_sentences
-
-    for sentence in recovery_sentences(report):
-        write_err(f"{one_line(sentence)}\n")
-
-
-def _has_incident(report: Report) -> bool:
-    return any(section.incident for section in report.environments)
-
-
-def _log_rollbacks(report: Report) -> None:
-    """Add the rollbacks to a piped report. They go to stderr, because scripts read piped stdout."""
-    if not _has_incident(report):
-        return
-    from nyl.report.terminal_layout import rollbacks_text
-
-    if text := rollbacks_text(report):
-        write_err(f"\n{text}")
-
-
-def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterable[str]:
-    if is_streamed:
-        report = without_streamed_output(report, keeps_failures=not (view.is_interactive and sys.stderr.isatty()))
-    text = view.on_terminal(report) if view.on_terminal and view.is_interactive else view.as_text(report)
-    if report.operation != PRUNE and not any(section.preview for section in report.environments):
-        return text
-    from nyl.report.previews import preview_lines
-
-    return chain(text, preview_lines(report))
+    return run_operation(act, ReportKind.OPERATION, View(as_text=stdout), operation)
 
 
 def _progress(view: View, process: Surroundings) -> Progress:
-    # Redrawing would overwrite the lines that --verbose prints, and the output of a tool that owns stdout.
-    environ = {**process.environ, "TERM": "dumb"} if is_verbose() or view.write is write_err else process.environ
+    environ = process.environ
+    if is_verbose() or view.write is write_err:
+        environ = {**environ, "TERM": "dumb"}
     return progress_view(
         view.progress,
         environ,
@@ -398,7 +327,8 @@ def _progress(view: View, process: Surroundings) -> Progress:
     )
 
 
-def _runner_masks(view: View, environ: Mapping[str, str], progress: Progress) -> AbstractContextManager[None]:
+def _forward_masks(view: View, environ: Mapping[str, str], progress: Progress) -> AbstractContextManager[None]:
+    """Pass the values that units mask on to the GitHub Actions runner, so that later steps mask them too."""
     if view.is_inert or "GITHUB_ACTIONS" not in environ:
         return nullcontext()
     from nyl.cli.shared.runner_masks import forwarding_masks
@@ -410,6 +340,20 @@ def _unit_groups() -> Arrangement:
     from nyl.github.actions import UnitGroups
 
     return UnitGroups()
+
+
+def _with_commit_details(report: Report, workspace: Workspace, view: View) -> Report:
+    """Add the subjects, tags and authors of the report's commits, if its layout shows them."""
+    is_for_html_page = report.activity is not None
+    if not (view.is_interactive or is_for_html_page or _has_failed_deployment(report)):
+        return report
+    from nyl.engine.prepare.facts import with_facts
+
+    return with_facts(workspace, report)
+
+
+def _has_failed_deployment(report: Report) -> bool:
+    return any(section.incident for section in report.environments)
 
 
 def _public_variables(workspace: Workspace) -> Sequence[str]:
@@ -426,15 +370,91 @@ def _error_report(kind: ReportKind, view: View, error: BaseException, operation:
     return Report(kind, (EnvironmentReport(view.environment, diagnostics=diagnostics),), operation=operation)
 
 
-def _print_text(operation: str, form: Form, find: Callable[[Workspace], Any], as_text: Callable[[Any], str]) -> Exit:
-    texts: list[str] = []
+def _with_adapted_fixes(
+    report: Report, received: Sequence[Diagnostic], workspace: Workspace | None
+) -> tuple[Report, Sequence[Diagnostic]]:
+    """Adapt the commands that diagnostics suggest, such as "run `nyl reconcile -e prod`", to the situation."""
+    if workspace is not None and workspace.overridden_states:
+        from nyl.engine.commands.advice import SafeAdvice
 
-    def act(workspace: "Workspace") -> Report:
-        texts.append(as_text(find(workspace)))
-        return Report(ReportKind.OPERATION, operation=operation)
+        advice = SafeAdvice(workspace)
+        report = advice.report(report)
+        received = advice.diagnostics(received)
+    if works_locally():  # the suggested commands also need --local
+        report = local_report(report)
+        received = local_diagnostics(received)
+    return report, received
 
-    def stdout(report: Report) -> str:
-        failed = json_text(report_document(report)) if form is Form.JSON else ""
-        return "".join(texts) or failed
 
-    return run_operation(act, ReportKind.OPERATION, View(as_text=stdout), operation)
+def _with_result_layout(view: View, kind: ReportKind) -> View:
+    """Give a result on a terminal the default layout and summary, unless the command has its own."""
+    if not view.is_interactive or view.summary is not None or kind not in _UNIT_RESULT_KINDS:
+        return view
+    from nyl.report.summaries import result_summary
+    from nyl.report.terminal_layout import terminal_chunks
+
+    return replace(view, on_terminal=terminal_chunks, summary=partial(result_summary, local=works_locally()))
+
+
+def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterable[str]:
+    if is_streamed:
+        shares_terminal = view.is_interactive and sys.stderr.isatty()
+        report = without_streamed_output(report, keeps_failures=not shares_terminal)
+    text = view.on_terminal(report) if view.on_terminal and view.is_interactive else view.as_text(report)
+    is_about_previews = report.operation == PRUNE or any(section.preview for section in report.environments)
+    if not is_about_previews:
+        return text
+    from nyl.report.previews import preview_lines
+
+    return chain(text, preview_lines(report))
+
+
+def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
+    """Print the rollbacks and the summary last on a terminal, or on stderr after a log's progress lines."""
+    if view.is_interactive and view.summary is not None:
+        from nyl.report.quiet import quieted
+        from nyl.report.terminal_layout import terminal_rollbacks
+
+        with formatting_for(sys.stdout, environ), suppress(NylError):  # `emit` has reported a closed terminal
+            if rollbacks := terminal_rollbacks(report):
+                view.write(f"\n{rollbacks}")
+            if summary := view.summary(quieted(report)):
+                view.write(f"\n{summary}")
+        return
+    if view.form is not Form.TEXT:
+        return
+    may_suggest_commands = "NYL_ACTION_OPERATION" not in environ
+    if kind in _UNIT_RESULT_KINDS and view.progress is not ProgressMode.OFF:
+        if may_suggest_commands:
+            _log_rollback_commands(report)
+        _log_summary(report)
+    elif kind is ReportKind.STATUS:
+        _log_rollback_commands(report)
+    elif report.operation == "recover" and may_suggest_commands:
+        _log_recovery(report)
+
+
+def _log_summary(report: Report) -> None:
+    from nyl.report.summaries import result_summary
+
+    if summary := result_summary(report, with_advice=False):
+        write_err(f"\n{summary}")
+
+
+def _log_recovery(report: Report) -> None:
+    """Explain the records that a piped `nyl recover` prints. A terminal has these sentences in their place."""
+    if stdout_is_a_terminal():
+        return
+    from nyl.report.operations import recovery_sentences
+
+    for sentence in recovery_sentences(report):
+        write_err(f"{one_line(sentence)}\n")
+
+
+def _log_rollback_commands(report: Report) -> None:
+    if not _has_failed_deployment(report):
+        return
+    from nyl.report.terminal_layout import rollbacks_text
+
+    if text := rollbacks_text(report):
+        write_err(f"\n{text}")
