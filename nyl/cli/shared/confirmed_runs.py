@@ -1,7 +1,13 @@
 """Ask before a reconcile or a teardown loses data, if `confirm` in nyl.toml enables that.
 
-A reconcile asks when it reaches a loss, because no initial plan can show the deletions of a later wave;
-`engine/rules/confirmations.py` describes its passes. A teardown is planned, and asks once before it starts.
+Suppose that a commit replaces a resource of the unit `database`. `reconcile_confirmed` then works in *passes*:
+
+1. The first pass is a reconcile that stops `database` at its plan, and runs the units that do not wait for it.
+2. nyl prints that plan and asks. It also asks before it undoes a rollback.
+3. After "yes", a second pass approves exactly that plan. It may stop at another unit, and ask again.
+
+One question at the start would not suffice, because a consumer's deletions may be known only after its producer has
+run. A teardown is simpler: `confirm_teardown` plans it, and asks once before it starts.
 """
 
 from collections.abc import Callable, Iterable
@@ -31,9 +37,10 @@ from nyl.report.terminal_layout import terminal_chunks
 
 
 def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
-    """Reconcile, and ask before each loss. Returns 2 if the person declines."""
+    """Reconcile in passes, until no question remains. Returns exit code 2 if the person declines."""
     request = replace(request, confirmation=Confirmation())  # makes the engine stop at a plan that can lose data
     earlier_passes = Report(ReportKind.RECONCILE)
+    # Keeps a stopped unit's plan out of the progress display, so that it can be printed directly above the question.
     plans = HeldPlans()
     while True:
         cancellation = CancellationToken()
@@ -46,6 +53,7 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
                 summary = partial(result_summary, local=request.local)
                 return _present(finished, plans, view, terminal_chunks, summary)
         if not _ask(question, request, finished, plans, view):
+            # Some diagnostics only suggest a command that does the same as "yes". Omit them, as if already printed.
             view.printed.add(filter(question.replaces, finished.report.all_diagnostics))
             return _present(finished, plans, view, partial(questions.declined_results, question), declined_summary)
         view.write("\n")
@@ -62,6 +70,7 @@ def confirm_teardown(request: TeardownRequest, view: View) -> Exit:
         reports.append(_plan_teardown(workspace, request))
         return reports[0]
 
+    # PATIENT shows progress only if planning is slow.
     progress = ProgressMode.PATIENT if view.progress is ProgressMode.AUTO else view.progress
     plan_view = replace(
         view, progress=progress, on_terminal=terminal_chunks, summary=questions.teardown_losses, holds_output=True
@@ -84,7 +93,9 @@ def _reconcile(request: ReconcileRequest, plans: HeldPlans, workspace: Workspace
 
 
 def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished, plans: HeldPlans, view: View) -> bool:
+    """Print the stopped plans and the data that they lose, and return whether the person agrees."""
     report = rules.without_waiting_warnings(finished.report, question)
+    # `targets` are the --report files, which are written only when the command ends.
     shown = replace(finished, report=report, targets=())
     losses = partial(questions.reconcile_losses, question, request)
     _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
@@ -98,6 +109,7 @@ def _present(
     layout: Callable[[Report], Iterable[str]],
     summary: Callable[[Report], str],
 ) -> Exit:
+    """Print the report with `layout`, including the plans that the progress display omitted, and then `summary`."""
     view = replace(view, on_terminal=lambda report: layout(plans.in_report(report)), summary=summary)
     return present(finished, ReportKind.RECONCILE, view)
 
@@ -107,5 +119,6 @@ def _plan_teardown(workspace: Workspace, request: TeardownRequest) -> Report:
     selection = Selection((request.environment,))
     report = plan_teardown(workspace, selection, request.concurrency, request.units, request.source, permissions)
     (section,) = report.environments
+    # The plan ignores --approve, so it would report given approvals as missing. The teardown reports any that are.
     diagnostics = tuple(problem for problem in section.diagnostics if problem.code is not Code.APPROVAL_MISSING)
     return replace(report, environments=(replace(section, diagnostics=diagnostics),))

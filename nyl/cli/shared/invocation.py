@@ -1,4 +1,18 @@
-"""Run a command's operation in the workspace, with progress, error handling and a report."""
+"""Run a command's work with a progress display and error handling, and print its report.
+
+A command supplies `act`, a function that receives the `Workspace` (the opened project) and returns a `Report`. A `View`
+describes how to print it. For example:
+
+    run_leased(lambda workspace: promote(workspace, request), View(Form.JSON), "promote")
+
+The last argument, `operation`, is the name that the report gives to the command. `run_operation` has two steps:
+`perform` calls `act`, and `present` prints the result. The other public functions wrap it:
+
+* `run_units`, `run_plan` and `run_leased` differ in how a signal, such as Ctrl-C, stops the work.
+  `run_unit_operation` and `run_state_operation` are shortcuts for the first and the last.
+* `show`, `show_described`, `list_items`, `print_value` and `print_documents` serve commands that only read, such as
+  `nyl get`. They take `find`, which returns plain data instead of a report, and `output`, the value of `-o`.
+"""
 
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -47,10 +61,14 @@ class View(Struct, frozen=True):
 
     form: Form = Form.TEXT
     targets: Sequence[Target] = ()
+    """The files of the --report options."""
     progress: ProgressMode = ProgressMode.PATIENT
+    """By default, progress appears only if the work is slow."""
     unit_output: bool = True
+    """Whether the progress display shows the output of the units' tools, such as Terraform."""
     as_text: Callable[[Report], str | Iterable[str]] = report_chunks
     write: Callable[[str], None] = write_out
+    """Prints the report. `nyl exec` passes `write_err`, because stdout is reserved for the tool that it runs."""
     environment: str | None = None
     """The environment to report errors under."""
     on_terminal: Callable[[Report], Iterable[str]] | None = None
@@ -58,13 +76,13 @@ class View(Struct, frozen=True):
     summary: Callable[[Report], str] | None = None
     """Returns the lines that follow the diagnostics on a terminal."""
     holds_output: bool = False
-    """Whether the report has the tools' results, so that a terminal shows their output only on failure."""
+    """Whether a terminal's progress display shows a tool's output only on failure. A plan's report repeats it."""
     is_data: bool = False
-    """Whether programs read the text, such as rendered manifests, so that masking would corrupt it."""
+    """Whether programs read the text, such as rendered manifests, so that masking secrets would corrupt it."""
     is_inert: bool = False
-    """Whether the caller has suspended workflow commands with `inert_output`."""
+    """Whether the caller has made GitHub Actions ignore commands in the log, such as `::add-mask::`."""
     printed: PrintedWarnings = field(default_factory=PrintedWarnings)
-    """Shared by the copies of a view, and thus by all reports of a command. Only a terminal uses it."""
+    """The warnings that a terminal has shown. Copies of a view share it, so that a second report omits them."""
 
     @property
     def is_interactive(self) -> bool:
@@ -73,16 +91,19 @@ class View(Struct, frozen=True):
 
 
 class Finished(Struct, frozen=True):
-    """An operation's report, and what `present` needs to print it. See `emit` for the fields."""
+    """An operation's report, and what `present` needs to print it."""
 
     report: Report
     received: Sequence[Diagnostic]
+    """The diagnostics that arrived as progress events."""
     targets: Sequence[Target]
     environ: Mapping[str, str]
     public_variables: Sequence[str]
+    """The `TF_VAR_*` variables whose values report files may show."""
     secrets: Sequence[str]
+    """The values of the GitHub secrets to mask."""
     is_streamed: bool
-    """Whether the progress has shown the output of the tools."""
+    """Whether the progress display has shown the tools' output."""
 
 
 class _DiagnosticCollector(Struct):
@@ -106,6 +127,7 @@ class _DiagnosticCollector(Struct):
 
 
 UnitOperation = Callable[[Workspace, _Request, ApproverLookup | None], Report]
+"""An engine function such as `reconcile` or `tear_down`."""
 
 
 def run_operation(
@@ -126,7 +148,9 @@ def perform(
     operation: str | None = None,
     cancellation: CancellationToken | None = None,
 ) -> Finished:
-    """Open the workspace and run an operation with progress. An exception becomes its report."""
+    """Open the workspace and run an operation with progress. An exception becomes a report of type `kind`."""
+    # Any step below can fail, and the error is then printed with the values that are known so far. For example,
+    # `targets` stays empty if a report file is not writable.
     workspace: Workspace | None = None
     collector: _DiagnosticCollector | None = None
     targets: Sequence[Target] = ()
@@ -140,6 +164,7 @@ def perform(
         check_targets(view.targets)
         targets = view.targets
         progress = _progress(view, process)
+        # `kept_stdout` reserves stdout for the report, so that the output of a driver goes to stderr.
         with kept_stdout(), _forward_masks(view, environ, progress), progress:
             collector = _DiagnosticCollector(progress, view.printed)
             is_streamed = view.unit_output and streams_output(progress, holds_output=view.holds_output)
@@ -154,6 +179,7 @@ def perform(
                 cancellation=cancellation,
             )
             workspace.spool = Spool()  # moves large texts to a temporary file
+            # Mask secrets in the --verbose trace. This first call also loads them, which may fail and so belongs here.
             hide_values(workspace.secret_values())
             read_secrets = collector.secrets = workspace.secret_values
             report = act(workspace)
@@ -220,6 +246,7 @@ def run_leased(act: Callable[[Workspace], Report], view: View, operation: str) -
     signal_counter = count()
 
     def cancel(number: int) -> None:
+        # A second signal can interrupt this handler before it has cancelled. `next` is atomic, so only one gets 0.
         is_repeated = next(signal_counter) > 0
         if is_repeated or cancellation.cancelled:
             raise KeyboardInterrupt
@@ -241,7 +268,7 @@ def show(
     as_details: Callable[[_Result], dict[str, Any]],
     as_text: Callable[[_Result], str],
 ) -> Exit:
-    """Print the result of `find` as text, or as the `details` of an OperationReport."""
+    """Print the result of `find` as text, or as the `details` of a JSON report."""
     results: list[_Result] = []  # stays empty if `find` raises an error
 
     def act(workspace: Workspace) -> Report:
@@ -261,7 +288,7 @@ def show_described(
     as_text: Callable[[_Result, Facts | None], str],
     describe: Callable[[Workspace, _Result], Facts],
 ) -> Exit:
-    """Like `show`, but on a terminal `as_text` also receives the facts that `describe` looks up."""
+    """Like `show`, but on a terminal `as_text` also receives commit subjects, tags and authors from `describe`."""
 
     def find_described(workspace: Workspace) -> tuple[_Result, Facts | None]:
         result = find(workspace)
@@ -272,7 +299,7 @@ def show_described(
 
 
 def list_items(what: str, output: str, find: Callable[[Workspace], Sequence[Any]], nothing: str = "") -> Exit:
-    """Print records as a table, or as `details.<what>` of an OperationReport. `nothing` replaces "no <what>"."""
+    """Print records as a table, or as `details.<what>` in JSON. An empty table prints `nothing`, or "no <what>"."""
     nothing = nothing or f"no {what}"
     return show(f"get-{what}", output, find, lambda items: {what: items}, lambda items: listing_text(items, nothing))
 
@@ -300,6 +327,7 @@ def print_documents(operation: str, output: str, find: Callable[[Workspace], Map
 
 
 def _print_text(operation: str, form: Form, find: Callable[[Workspace], Any], as_text: Callable[[Any], str]) -> Exit:
+    """Print only the result of `find`, even with `-o json`. If `find` fails, `-o json` prints the error's report."""
     texts: list[str] = []
 
     def act(workspace: Workspace) -> Report:
@@ -315,6 +343,7 @@ def _print_text(operation: str, form: Form, find: Callable[[Workspace], Any], as
 
 def _progress(view: View, process: Surroundings) -> Progress:
     environ = process.environ
+    # Default to plain lines. Redrawing a bar would overwrite the lines of --verbose, or of the tool in `nyl exec`.
     if is_verbose() or view.write is write_err:
         environ = {**environ, "TERM": "dumb"}
     return progress_view(
@@ -337,6 +366,7 @@ def _forward_masks(view: View, environ: Mapping[str, str], progress: Progress) -
 
 
 def _unit_groups() -> Arrangement:
+    """Return the layout that groups each unit's lines in a GitHub Actions log."""
     from nyl.github.actions import UnitGroups
 
     return UnitGroups()
@@ -374,6 +404,7 @@ def _with_adapted_fixes(
     report: Report, received: Sequence[Diagnostic], workspace: Workspace | None
 ) -> tuple[Report, Sequence[Diagnostic]]:
     """Adapt the commands that diagnostics suggest, such as "run `nyl reconcile -e prod`", to the situation."""
+    # These states may have a rollback or a hotfix. A suggested reconcile that would undo it needs a caution.
     if workspace is not None and workspace.overridden_states:
         from nyl.engine.commands.advice import SafeAdvice
 
@@ -387,7 +418,7 @@ def _with_adapted_fixes(
 
 
 def _with_result_layout(view: View, kind: ReportKind) -> View:
-    """Give a result on a terminal the default layout and summary, unless the command has its own."""
+    """Set the default terminal layout and summary of a reconcile, teardown or verify, unless `view` has a summary."""
     if not view.is_interactive or view.summary is not None or kind not in _UNIT_RESULT_KINDS:
         return view
     from nyl.report.summaries import result_summary
@@ -398,6 +429,7 @@ def _with_result_layout(view: View, kind: ReportKind) -> View:
 
 def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterable[str]:
     if is_streamed:
+        # Do not repeat the policies' output. Keep that of failed policies, unless the same terminal shows the progress.
         shares_terminal = view.is_interactive and sys.stderr.isatty()
         report = without_streamed_output(report, keeps_failures=not shares_terminal)
     text = view.on_terminal(report) if view.on_terminal and view.is_interactive else view.as_text(report)
@@ -410,7 +442,10 @@ def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterabl
 
 
 def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    """Print the rollbacks and the summary last on a terminal, or on stderr after a log's progress lines."""
+    """Print the text that follows the diagnostics: the commands that roll back a failed deployment, and a summary.
+
+    Without a terminal, the `_log_...` functions print to stderr, because scripts read piped stdout.
+    """
     if view.is_interactive and view.summary is not None:
         from nyl.report.quiet import quieted
         from nyl.report.terminal_layout import terminal_rollbacks
@@ -423,6 +458,7 @@ def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mappin
         return
     if view.form is not Form.TEXT:
         return
+    # A suggested command would bypass GitHub's required reviewers. The job summary suggests a workflow instead.
     may_suggest_commands = "NYL_ACTION_OPERATION" not in environ
     if kind in _UNIT_RESULT_KINDS and view.progress is not ProgressMode.OFF:
         if may_suggest_commands:
@@ -442,7 +478,7 @@ def _log_summary(report: Report) -> None:
 
 
 def _log_recovery(report: Report) -> None:
-    """Explain the records that a piped `nyl recover` prints. A terminal has these sentences in their place."""
+    """Explain the output of a piped `nyl recover` in sentences. On a terminal, the report already has them."""
     if stdout_is_a_terminal():
         return
     from nyl.report.operations import recovery_sentences
