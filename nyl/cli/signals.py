@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from types import FrameType
 
-_CANCELLING = tuple(
+_TERMINATION_SIGNALS = tuple(
     getattr(signal, name) for name in ("SIGINT", "SIGTERM", "SIGHUP") if hasattr(signal, name)
 )  # Windows has no SIGHUP
 
@@ -37,7 +37,7 @@ def cancelling_signals(cancel: Callable[[int], None]) -> Iterator[None]:
         cancel(number)
 
     with restoring_signals():
-        for signum in _CANCELLING:
+        for signum in _TERMINATION_SIGNALS:
             if signal.getsignal(signum) is not signal.SIG_IGN:
                 signal.signal(signum, handle)
         yield
@@ -46,7 +46,7 @@ def cancelling_signals(cancel: Callable[[int], None]) -> Iterator[None]:
 @contextmanager
 def restoring_signals() -> Iterator[None]:
     """Restore the handlers of the termination signals after the block. Requires the main thread."""
-    before = {signum: signal.getsignal(signum) for signum in _CANCELLING}
+    before = {signum: signal.getsignal(signum) for signum in _TERMINATION_SIGNALS}
     try:
         yield
     finally:
@@ -57,7 +57,7 @@ def restoring_signals() -> Iterator[None]:
 def ignore_signals() -> None:
     """Ignore termination signals while the result is reported. Has no effect outside the main thread."""
     if threading.current_thread() is threading.main_thread():
-        for signum in _CANCELLING:
+        for signum in _TERMINATION_SIGNALS:
             signal.signal(signum, signal.SIG_IGN)
 
 
@@ -73,7 +73,9 @@ def interrupting_signals() -> Iterator[None]:
         raise KeyboardInterrupt
 
     is_main_thread = threading.current_thread() is threading.main_thread()
-    unhandled = [signum for signum in _CANCELLING if is_main_thread and signal.getsignal(signum) is signal.SIG_DFL]
+    unhandled = [
+        signum for signum in _TERMINATION_SIGNALS if is_main_thread and signal.getsignal(signum) is signal.SIG_DFL
+    ]
     try:
         for signum in unhandled:
             signal.signal(signum, interrupt)
@@ -94,29 +96,29 @@ def _waking_main_thread() -> Iterator[None]:
     SIGURG does the waking because it is harmless by default. Python runs all pending handlers together.
     """
     main = threading.get_ident()
-    awake = True
+    needs_waking = False
 
     def acknowledge(_number: int, _frame: FrameType | None) -> None:
-        nonlocal awake
-        awake = True
+        nonlocal needs_waking
+        needs_waking = False
 
     def wake() -> None:
-        nonlocal awake
-        with os.fdopen(read, "rb", buffering=0) as numbers:
-            while number := numbers.read(1):
-                awake = number[0] not in _CANCELLING
-                while not awake and signal.getsignal(signal.SIGURG) is acknowledge:
+        nonlocal needs_waking
+        with os.fdopen(read_end, "rb", buffering=0) as pipe:
+            while byte := pipe.read(1):
+                needs_waking = ord(byte) in _TERMINATION_SIGNALS
+                while needs_waking and signal.getsignal(signal.SIGURG) is acknowledge:
                     signal.pthread_kill(main, signal.SIGURG)
                     time.sleep(_WAKE_INTERVAL_SECONDS)
 
-    read, write = os.pipe()
-    os.set_blocking(write, False)
-    handler = signal.signal(signal.SIGURG, acknowledge)
-    descriptor = signal.set_wakeup_fd(write, warn_on_full_buffer=False)
+    read_end, write_end = os.pipe()
+    os.set_blocking(write_end, False)
+    previous_handler = signal.signal(signal.SIGURG, acknowledge)
+    previous_fd = signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
     try:
         threading.Thread(target=wake, name="nyl-signals", daemon=True).start()
         yield
     finally:
-        signal.set_wakeup_fd(descriptor)
-        signal.signal(signal.SIGURG, handler)
-        os.close(write)
+        signal.set_wakeup_fd(previous_fd)
+        signal.signal(signal.SIGURG, previous_handler)
+        os.close(write_end)  # ends `wake`
