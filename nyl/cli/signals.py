@@ -1,4 +1,10 @@
-"""Signal handlers that cancel runs and interrupt other commands."""
+"""Handle the termination signals: SIGINT (Ctrl-C), SIGTERM and SIGHUP.
+
+* Within `interrupting_signals`, each of them raises KeyboardInterrupt.
+* Within `cancelling_signals`, they cancel a run instead. The first signal gives tools such as Terraform a grace period
+  in which to stop, and a second one ends that period.
+* After `ignore_signals`, they have no effect.
+"""
 
 import os
 import signal
@@ -15,7 +21,7 @@ _TERMINATION_SIGNALS = tuple(
 _WAKE_INTERVAL_SECONDS = 0.02
 
 _DUPLICATE_SECONDS = 0.25
-"""How soon a repeated signal is a copy. `timeout` signals both its child and its process group, for example."""
+"""A signal that repeats within this time counts once. `timeout` signals both its child and its process group."""
 
 
 @contextmanager
@@ -30,7 +36,8 @@ def cancelling_signals(cancel: Callable[[int], None]) -> Iterator[None]:
         now = time.monotonic()
         if number in received_at and now - received_at[number] < _DUPLICATE_SECONDS:
             return
-        # A closed terminal does not ask nyl to hurry, and both the shell and the kernel report it.
+        # SIGHUP counts only as the first signal. When a terminal closes, both the shell and the kernel send it, and
+        # that is not a request to end the grace period.
         if received_at and number not in (signal.SIGINT, signal.SIGTERM):
             return
         received_at[number] = now
@@ -89,11 +96,13 @@ def interrupting_signals() -> Iterator[None]:
 
 @contextmanager
 def _waking_main_thread() -> Iterator[None]:
-    """Interrupt the main thread after each cancelling signal, until it has run the signal's handler.
+    """Wake the main thread after each termination signal, so that it runs the signal's handler without delay.
 
     The kernel may deliver a signal to any thread, such as one that unblocks signals after starting a tool. Python runs
     handlers only in the main thread and does not wake it, so the signal would have no effect until the tool exits.
-    SIGURG does the waking because it is harmless by default. Python runs all pending handlers together.
+
+    A background thread therefore sends SIGURG, which is harmless by default, to the main thread until SIGURG's handler
+    has run. Python runs all pending handlers together, so the termination signal is then handled too.
     """
     main = threading.get_ident()
     needs_waking = False
@@ -107,6 +116,7 @@ def _waking_main_thread() -> Iterator[None]:
         with os.fdopen(read_end, "rb", buffering=0) as pipe:
             while byte := pipe.read(1):
                 needs_waking = ord(byte) in _TERMINATION_SIGNALS
+                # `acknowledge` is uninstalled when the block ends.
                 while needs_waking and signal.getsignal(signal.SIGURG) is acknowledge:
                     signal.pthread_kill(main, signal.SIGURG)
                     time.sleep(_WAKE_INTERVAL_SECONDS)
@@ -114,6 +124,7 @@ def _waking_main_thread() -> Iterator[None]:
     read_end, write_end = os.pipe()
     os.set_blocking(write_end, False)
     previous_handler = signal.signal(signal.SIGURG, acknowledge)
+    # Python writes each signal's number to this pipe as one byte, whichever thread receives the signal.
     previous_fd = signal.set_wakeup_fd(write_end, warn_on_full_buffer=False)
     try:
         threading.Thread(target=wake, name="nyl-signals", daemon=True).start()
