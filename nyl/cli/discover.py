@@ -74,11 +74,14 @@ def command(
     if applications and (environment or kind or workspace):
         raise click.UsageError("-e, --kind and --workspace apply to units, which --applications does not generate.")
     project = _open_project(directory)
-    units = DiscoverRequest(directory, write, environment, kind, workspace)
-    export = (applications.name, applications.read()) if applications else None
-    request = None if kind and not target else ApplicationsRequest(directory, export, target, offline)
-    report = with_applications(project, request, lambda: discover(project, units), write=write)
-    return emit(report, Form(output), as_text=lambda report: discovery_text(report, _text))
+    units_request = DiscoverRequest(directory, write, environment, kind, workspace)
+    name_and_content = (applications.name, applications.read()) if applications else None
+    skips_applications = kind and not target  # see the help of --kind
+    applications_request = None
+    if not skips_applications:
+        applications_request = ApplicationsRequest(directory, name_and_content, target, offline)
+    report = with_applications(project, applications_request, lambda: discover(project, units_request), write=write)
+    return emit(report, Form(output), as_text=lambda report: discovery_text(report, _units_text))
 
 
 def _open_project(directory: Path) -> "Workspace":
@@ -92,11 +95,16 @@ def _open_project(directory: Path) -> "Workspace":
     projects = [project.resolve() for project in worktree_projects(repository)]
     if repository.root is not None and not projects:
         return Workspace.unconfigured(repository, process.environ, process.clock, lambda _: None)
-    inside = (path for path in (directory, process.cwd.resolve()) if any(map(path.is_relative_to, projects)))
-    return Workspace.open(next(inside, directory), process.environ, process.clock, lambda _: None)
+    start = directory
+    for candidate in (directory, process.cwd.resolve()):
+        if any(candidate.is_relative_to(project) for project in projects):
+            start = candidate
+            break
+    return Workspace.open(start, process.environ, process.clock, lambda _: None)
 
 
-def _text(report: "Report") -> str:
+def _units_text(report: "Report") -> str:
+    """Summarize the generated units. If no file was written, also show the units' YAML."""
     from nyl.core.manual import MAKEFILES
     from nyl.core.text import counted
 
@@ -107,19 +115,25 @@ def _text(report: "Report") -> str:
     skipped = ", ".join(f"{count} {reason}" for reason, count in sorted(reasons.items())) or "none"
     if not units:
         return f"No new root modules found. Skipped modules: {skipped}.\n"
-    disabled = sum(any(env["status"] == "disabled" for env in unit["environments"]) for unit in units)
+    disabled = sum(map(_is_disabled_anywhere, units))
     summary = f"{counted(len(units), 'unit')}, {disabled} disabled until reviewed. Skipped modules: {skipped}."
     if disabled:
         summary += f"\nIf a Makefile or script runs Terraform, copy its arguments to the disabled units:\n  {MAKEFILES}"
     if not written:
         documents = "".join(f"---\n# {unit['file']}\n{unit['yaml']}" for unit in units)
         planned = "".join(f"Would create {env['file']}.\n" for env in details["newEnvironments"])
-        notes = f"{_inferred(units)}{planned}{summary}\nRun again with --write to create the files."
+        notes = f"{_settings_table(units)}{planned}{summary}\nRun again with --write to create the files."
         return f"{documents}\n" + "".join(f"# {line}".rstrip() + "\n" for line in notes.splitlines())
-    files = {unit["file"] for unit in units}
-    created = "".join(f"Created {path}.\n" for path in written if path not in files)
+    unit_files = {unit["file"] for unit in units}
+    created = "".join(f"Created {path}.\n" for path in written if path not in unit_files)
     steps = "".join(f"  {step}\n" for step in _review_steps(units))
-    return f"{_inferred(units)}{created}Wrote {summary}\nNext: review the units, then run `nyl validate`.\n{steps}"
+    return (
+        f"{_settings_table(units)}{created}Wrote {summary}\nNext: review the units, then run `nyl validate`.\n{steps}"
+    )
+
+
+def _is_disabled_anywhere(unit: Mapping[str, Any]) -> bool:
+    return any(env["status"] == "disabled" for env in unit["environments"])
 
 
 def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
@@ -127,7 +141,7 @@ def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     from nyl.engine.discovery.environments import DEFAULT
 
     environments = {env["name"] for unit in units for env in unit["environments"]}
-    if environments > {DEFAULT}:
+    if DEFAULT in environments and len(environments) > 1:
         yield f"The environment {DEFAULT} does not wait for staging. If one of its modules is production, delete the"
         yield "generated files, and run `nyl discover -e ENV --write DIR` for that module before the others."
     yield "If your jobs never deploy a module, such as a bootstrap, set its unit's `enabled: false`."
@@ -135,22 +149,27 @@ def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     if len(units) > 1:
         yield "An environment's units run in parallel, unless nyl detects a remote state or a Terragrunt dependency."
         yield "To run a unit after another, add `dependsOn: [{unit: NAME}]` under its spec."
-    if any(unit["review"] for unit in units):
+    has_settings_to_review = any(unit["review"] for unit in units)
+    if has_settings_to_review:
         yield "If a value differs by environment, set `values: {size: small}` under every Environment's spec, and write"
         yield "`'{{ values.size }}'` in the unit. The environment's name is `'{{ environment.metadata.name }}'`."
 
 
-def _inferred(units: Sequence[Mapping[str, Any]]) -> str:
+def _settings_table(units: Sequence[Mapping[str, Any]]) -> str:
     """Show each unit's settings by environment, and what the environments were inferred from."""
     from nyl.report.tables import table
 
     rows = []
-    sources = defaultdict(set)
+    environments_by_source = defaultdict(set)
     for unit in units:
         for env in unit["environments"]:
             workspace = [] if env["workspace"] == "default" else [f"workspace {env['workspace']}"]
             settings = ", ".join([*workspace, *env["backendFiles"], *env["varFiles"]])
             rows.append((unit["file"], unit["kind"], env["path"], env["status"], env["name"], settings))
-            sources[env["inferredFrom"]].add(env["name"])
-    lines = [f"Inferred {', '.join(sorted(names))} from {source}.\n" for source, names in sources.items() if source]
+            environments_by_source[env["inferredFrom"]].add(env["name"])
+    lines = [
+        f"Inferred {', '.join(sorted(names))} from {source}.\n"
+        for source, names in environments_by_source.items()
+        if source
+    ]
     return f"{table(('FILE', 'KIND', 'MODULE', 'STATUS', 'ENVIRONMENT', 'SETTINGS'), rows)}\n{''.join(lines)}"

@@ -81,7 +81,8 @@ def pre_push_command(remote: str, url: str) -> Exit:
     from nyl.cli.pre_push import check
     from nyl.git.refs import parse_push
 
-    return check(remote, url, parse_push(_standard_input()) or _fallback_refs())
+    pushed_refs = parse_push(_standard_input())
+    return check(remote, url, pushed_refs or _refs_for_empty_input())
 
 
 @click.command("pre-commit-push", hidden=True)
@@ -91,11 +92,12 @@ def pre_commit_push_command() -> Exit:
     from nyl.git.refs import PushedRef
 
     environ = surroundings().environ
-    ref = environ.get("PRE_COMMIT_REMOTE_BRANCH") or "HEAD"
-    new = environ.get("PRE_COMMIT_TO_REF") or environ.get("PRE_COMMIT_LOCAL_BRANCH") or "HEAD"
-    pushed = PushedRef(ref, new, environ.get("PRE_COMMIT_FROM_REF") or None)
-    remote, url = (environ.get(f"PRE_COMMIT_REMOTE_{name}", "") for name in ("NAME", "URL"))
-    return check(remote, url, [pushed])
+    remote_ref = environ.get("PRE_COMMIT_REMOTE_BRANCH") or "HEAD"
+    new_revision = environ.get("PRE_COMMIT_TO_REF") or environ.get("PRE_COMMIT_LOCAL_BRANCH") or "HEAD"
+    old_revision = environ.get("PRE_COMMIT_FROM_REF") or None
+    remote = environ.get("PRE_COMMIT_REMOTE_NAME", "")
+    url = environ.get("PRE_COMMIT_REMOTE_URL", "")
+    return check(remote, url, [PushedRef(remote_ref, new_revision, old_revision)])
 
 
 def install_hook(repository: Repository, *, shared: bool) -> "HookStatus":
@@ -158,15 +160,20 @@ def _standard_input() -> bytes:
         return stream.read()
 
 
-def _fallback_refs() -> "tuple[PushedRef, ...]":
-    """Return HEAD if a hook manager or an earlier command may have consumed Git's list of refs."""
+def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
+    """Return the refs to check when stdin lists none.
+
+    nyl's own hook script always forwards Git's list of refs, so with that script there is nothing to push. Otherwise, a
+    hook manager or an earlier command may have consumed the list, and HEAD is checked instead.
+    """
     from nyl.core.streams import write_err
     from nyl.engine.commands.pre_push import Push, check_push_from
     from nyl.git.client_hooks.installation import receives_pushed_refs
     from nyl.git.refs import PushedRef
 
     process = surroundings()
-    repository, _ = check_push_from(process.cwd, process.environ, process.clock, Push("", "", ()))
+    empty_push = Push("", "", ())
+    repository, _ = check_push_from(process.cwd, process.environ, process.clock, empty_push)
     if receives_pushed_refs(repository):
         return ()
     write_err(
