@@ -1,4 +1,8 @@
-"""The `nyl discover` command."""
+"""The `nyl discover` command, which generates nyl's files from the deployments that a repository already has.
+
+A Terraform root module such as `envs/prod/app` becomes a unit, and an Argo CD Application becomes a Release. This
+module formats the report about units. `nyl.cli.kubernetes.discover` adds the Applications.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -85,7 +89,10 @@ def command(
 
 
 def _open_project(directory: Path) -> "Workspace":
-    """Open the project that contains DIR or else the current directory, or a new one if the repository has none."""
+    """Open the project that contains `directory`, or else the project that contains the current directory.
+
+    If the repository has no nyl.toml yet, return a project with default settings.
+    """
     from nyl.core.system import surroundings
     from nyl.engine.prepare.workspace import Workspace, worktree_projects
     from nyl.git.repository import Repository
@@ -120,6 +127,7 @@ def _units_text(report: "Report") -> str:
     if disabled:
         summary += f"\nIf a Makefile or script runs Terraform, copy its arguments to the disabled units:\n  {MAKEFILES}"
     if not written:
+        # The notes are printed as comments after the YAML documents.
         documents = "".join(f"---\n# {unit['file']}\n{unit['yaml']}" for unit in units)
         planned = "".join(f"Would create {env['file']}.\n" for env in details["newEnvironments"])
         notes = f"{_settings_table(units)}{planned}{summary}\nRun again with --write to create the files."
@@ -137,10 +145,11 @@ def _is_disabled_anywhere(unit: Mapping[str, Any]) -> bool:
 
 
 def _review_steps(units: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield the checks that need knowledge of the repository's own jobs."""
+    """Yield the lines of a checklist, with which the user compares the units with their existing CI jobs."""
     from nyl.engine.discovery.environments import DEFAULT
 
     environments = {env["name"] for unit in units for env in unit["environments"]}
+    # A module belongs to the environment DEFAULT if no other environment was inferred for it.
     if DEFAULT in environments and len(environments) > 1:
         yield f"The environment {DEFAULT} does not wait for staging. If one of its modules is production, delete the"
         yield "generated files, and run `nyl discover -e ENV --write DIR` for that module before the others."

@@ -1,4 +1,8 @@
-"""The `nyl exec` and `nyl force-unlock` commands, which run a unit's own tool."""
+"""The `nyl exec` and `nyl force-unlock` commands, which run a unit's own tool.
+
+For example, `nyl exec -e dev --unit network -- state list` runs `terraform state list` on the Terraform state of the
+unit `network`.
+"""
 
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -67,6 +71,8 @@ def command(
     request = ExecRequest(
         StateOperation(OPERATION, environment, author, wait_lease), unit, arguments, reason or "", source
     )
+    # GitHub Actions interprets lines such as `::error::` as workflow commands. `inert_output` suspends that while the
+    # tool prints. `output.reported` adds an error to the report if the tool's output could not be written.
     with inert_output(surroundings().environ):
         return run_leased(
             lambda workspace: output.reported(exec_unit_tool(workspace, request, output)),
@@ -94,7 +100,9 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     from nyl.engine.commands.force_unlock import OPERATION, force_unlock
 
     def unlock(workspace: "Workspace") -> "Report":
-        # Up to 0.4.0, `nyl-operate` runs this command without the Action, and the tool loads the unit's configuration.
+        # The tool loads the unit's configuration. In a preview, that is unreviewed code, which must not get the secrets
+        # of a deployment job. nyl's GitHub Action rejects previews for this reason. But the `nyl-operate` workflow that
+        # nyl generated up to 0.4.0 sets this variable and calls the command without the Action, so check here too.
         if "NYL_ACTION_OPERATION" in workspace.environ:
             from nyl.action.session import check_no_preview
             from nyl.core.system import surroundings

@@ -1,4 +1,8 @@
-"""The `nyl hooks` commands."""
+"""The `nyl hooks` commands, which manage a Git pre-push hook that validates projects.
+
+Users run `install`, `uninstall` and `status`. The hidden commands run during `git push`: the installed hook calls
+`pre-push`, and the pre-commit framework calls `pre-commit-push`. Both pass the pushed refs to `nyl.cli.pre_push`.
+"""
 
 import os
 from collections.abc import Callable, Mapping
@@ -101,7 +105,10 @@ def pre_commit_push_command() -> Exit:
 
 
 def install_hook(repository: Repository, *, shared: bool) -> "HookStatus":
-    """Install the hook, and warn if pushes may now pass without another one. Raises NYL-HOOK-REFUSED."""
+    """Install nyl's pre-push hook, and warn if `pre-commit install` may have overwritten another tool's hook.
+
+    `shared` allows a hooks directory that other repositories use too. Raises NYL-HOOK-REFUSED.
+    """
     from nyl.core.streams import write_err
     from nyl.git.client_hooks.installation import install
 
@@ -148,6 +155,7 @@ def _installed_text(report: "Report") -> str:
 
 
 def _state_of(status: "HookStatus") -> dict[str, str]:
+    """Return the report's details. `before` is the user's previous hook, and `misplaced` is a copy that Git ignores."""
     fields = {"state": status.state.value, "hook": status.hook, "before": status.before, "misplaced": status.misplaced}
     return {name: str(value) for name, value in fields.items() if value is not None}
 
@@ -172,6 +180,7 @@ def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
     from nyl.git.refs import PushedRef
 
     process = surroundings()
+    # Checking an empty push finds the repository as the real check does: in the current directory, or else in GIT_DIR.
     empty_push = Push("", "", ())
     repository, _ = check_push_from(process.cwd, process.environ, process.clock, empty_push)
     if receives_pushed_refs(repository):
@@ -184,5 +193,6 @@ def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
     return (PushedRef("HEAD", head, None),) if head else ()
 
 
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
+# Import paths of earlier releases, such as `nyl.cli.hooks.install`, are redirected to this module. Python attempts
+# such an import only if this module looks like a package, which requires `__path__`.
 __path__: list[str] = []
