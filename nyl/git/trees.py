@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import PurePosixPath
 
-_END = re.compile(b"\0")
-_FOLDER = b"40000"
-_SUBMODULE = b"160000 "
-_LINKS = (b"120000 ", _SUBMODULE)
+_RECORD_END = re.compile(b"\0")
+_DIRECTORY_MODE = b"40000"
+_SUBMODULE_MODE = b"160000 "
+_LINK_MODES = (b"120000 ", _SUBMODULE_MODE)
 _GLOB_SYNTAX = re.compile(r"\[.*\]|[*?[\\]", re.DOTALL)
 
-_VERSION = b"version https://git-lfs.github.com/spec/"
+_LFS_POINTER_START = b"version https://git-lfs.github.com/spec/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,16 +54,16 @@ class TreeListing(Mapping[str, TreeEntry]):
     def __init__(self, listing: bytes, folder: str = "") -> None:
         self._listing = listing
         self._prefix = f"{folder}/" if folder else ""
-        self._tab = listing.find(b"\t")
-        self._starts = [0, *(match.end() for match in _END.finditer(listing))]
-        self._starts.pop()
+        self._tab_column = listing.find(b"\t")
+        self._offsets = [0, *(match.end() for match in _RECORD_END.finditer(listing))]
+        self._offsets.pop()  # No record follows the last NUL.
         self._globs: dict[str, tuple[str, ...]] = {}
 
     def __len__(self) -> int:
-        return len(self._starts)
+        return len(self._offsets)
 
     def __iter__(self) -> Iterator[str]:
-        return (self._path(start) for start in self._starts)
+        return (self._path(offset) for offset in self._offsets)
 
     def __getitem__(self, path: str) -> TreeEntry:
         entry = self.find(path)
@@ -72,23 +72,27 @@ class TreeListing(Mapping[str, TreeEntry]):
         return entry
 
     def __contains__(self, path: object) -> bool:
-        return isinstance(path, str) and self._start(path) is not None
+        return isinstance(path, str) and self._offset_of(path) is not None
 
     def find(self, path: str) -> TreeEntry | None:
         """Return the entry of a path, or None."""
-        start = self._start(path)
-        return None if start is None else self._entry(start)
+        offset = self._offset_of(path)
+        return None if offset is None else self._entry(offset)
 
     @cached_property
     def has_links(self) -> bool:
         """Whether the tree contains a symbolic link or submodule."""
-        return any(self._listing.startswith(mode) or b"\0" + mode in self._listing for mode in _LINKS)
+        return any(self._listing.startswith(mode) or b"\0" + mode in self._listing for mode in _LINK_MODES)
 
     @cached_property
     def links(self) -> Mapping[str, TreeEntry]:
         """The symbolic links and submodules by path, in order."""
-        starts = self._starts if self.has_links else ()
-        return {self._path(start): self._entry(start) for start in starts if self._listing.startswith(_LINKS, start)}
+        offsets = self._offsets if self.has_links else ()
+        return {
+            self._path(offset): self._entry(offset)
+            for offset in offsets
+            if self._listing.startswith(_LINK_MODES, offset)
+        }
 
     @cached_property
     def submodules(self) -> tuple[str, ...]:
@@ -109,20 +113,20 @@ class TreeListing(Mapping[str, TreeEntry]):
 
     def starting_with(self, prefix: str) -> Iterator[tuple[str, TreeEntry]]:
         """Yield the files whose paths have a prefix, without decoding other entries."""
-        for position in range(self._find(prefix) if prefix else 0, len(self._starts)):
-            path = self._path(self._starts[position])
+        for position in range(self._first_position(prefix) if prefix else 0, len(self._offsets)):
+            path = self._path(self._offsets[position])
             if not path.startswith(prefix):
                 break
-            yield path, self._entry(self._starts[position])
+            yield path, self._entry(self._offsets[position])
 
     def walk(self, folder: str, prunes: Callable[[str], bool]) -> Iterator[str]:
         """Yield the paths under a directory, relative to it. A pruned directory is yielded in place of its files."""
         prefix = f"{folder}/" if folder else ""
 
         def visit(directory: str, position: int) -> Iterator[str]:
-            end = self._skip(prefix + directory, position)
+            end = self._position_after(prefix + directory, position)
             while position < end:
-                path = self._path(self._starts[position]).removeprefix(prefix)
+                path = self._path(self._offsets[position]).removeprefix(prefix)
                 slash = path.find("/", len(directory))
                 if slash < 0:
                     yield path
@@ -133,19 +137,19 @@ class TreeListing(Mapping[str, TreeEntry]):
                     yield child
                 else:
                     yield from visit(f"{child}/", position)
-                position = self._skip(f"{prefix}{child}/", position)
+                position = self._position_after(f"{prefix}{child}/", position)
 
-        return visit("", self._find(prefix) if prefix else 0)
+        return visit("", self._first_position(prefix) if prefix else 0)
 
     def ending_with(self, suffixes: Iterable[str]) -> Iterator[tuple[str, TreeEntry]]:
         """Yield the files with any of the suffixes, unordered, without decoding other entries."""
         for suffix in suffixes:
             wanted = suffix.encode() + b"\0"
-            position = self._listing.find(wanted)
-            while position >= 0:
-                start = self._listing.rfind(b"\0", 0, position) + 1
-                yield self._path(start), self._entry(start)
-                position = self._listing.find(wanted, position + 1)
+            hit = self._listing.find(wanted)
+            while hit >= 0:
+                offset = self._record_around(hit)
+                yield self._path(offset), self._entry(offset)
+                hit = self._listing.find(wanted, hit + 1)
 
     def glob(self, pattern: str) -> tuple[str, ...]:
         """Return the paths that match a .gitignore pattern anchored at the root. Each pattern is matched once."""
@@ -162,67 +166,74 @@ class TreeListing(Mapping[str, TreeEntry]):
         Searching the undecoded records for that part is far cheaper than matching every path.
         """
         prefix, *literals = _GLOB_SYNTAX.split(pattern)
-        if self._prefix:
+        if self._prefix:  # The records have only the ends of the paths.
             yield from (path for path, _ in self.starting_with(prefix))
             return
-        first = self._find(prefix)
+        first = self._first_position(prefix)
         wanted = prefix.encode(errors="surrogateescape")
-        last = bisect_left(self._starts, True, first, key=lambda start: not self._name(start).startswith(wanted))
-        if first == last:
+        after_last = bisect_left(self._offsets, True, first, key=lambda at: not self._name(at).startswith(wanted))
+        if first == after_last:
             return
-        position = self._starts[first]
-        end = self._listing.index(b"\0", self._starts[last - 1])
-        # `**/` also matches no directory, and trailing spaces are ignored.
-        parts = {literal.lstrip("/").rstrip().encode(errors="surrogateescape") for literal in literals}
-        rarest = min(parts - {b""} or {b"\t"}, key=lambda part: self._listing.count(part, position, end))
-        while (position := self._listing.find(rarest, position, end)) >= 0:
-            yield self._path(self._listing.rfind(b"\0", 0, position) + 1)
-            position = self._listing.index(b"\0", position) + 1
+        offset = self._offsets[first]
+        end = self._listing.index(b"\0", self._offsets[after_last - 1])
+        parts = {literal.lstrip("/").rstrip().encode(errors="surrogateescape") for literal in literals} - {b""}
+        if not parts:
+            parts = {b"\t"}  # Every record has a tab, so all are candidates.
+        rarest = min(parts, key=lambda part: self._listing.count(part, offset, end))
+        while (hit := self._listing.find(rarest, offset, end)) >= 0:
+            yield self._path(self._record_around(hit))
+            offset = self._listing.index(b"\0", hit) + 1
 
-    def _start(self, path: str) -> int | None:
+    def _record_around(self, offset: int) -> int:
+        """Return the start of the record that contains the byte at `offset`."""
+        return self._listing.rfind(b"\0", 0, offset) + 1
+
+    def _offset_of(self, path: str) -> int | None:
         if not path.startswith(self._prefix):
             return None
-        return self._index.get(path[len(self._prefix) :].encode(errors="surrogateescape"))
+        return self._offsets_by_name.get(path[len(self._prefix) :].encode(errors="surrogateescape"))
 
-    def _find(self, path: str) -> int:
+    def _first_position(self, path: str) -> int:
+        """Return the position of the first file that does not sort before `path`."""
         wanted = path.removeprefix(self._prefix).encode(errors="surrogateescape")
         if not path.startswith(self._prefix):
-            return len(self._starts)
-        return bisect_left(self._starts, wanted, key=self._name)
+            return len(self._offsets)
+        return bisect_left(self._offsets, wanted, key=self._name)
 
-    def _skip(self, prefix: str, position: int) -> int:
-        """Return the position after the files with a prefix, which start at `position`."""
-        return bisect_left(self._starts, True, position, key=lambda start: not self._path(start).startswith(prefix))
+    def _position_after(self, prefix: str, position: int) -> int:
+        """Return the position of the first file from `position` onward whose path lacks the prefix."""
+        return bisect_left(self._offsets, True, position, key=lambda offset: not self._path(offset).startswith(prefix))
 
     @cached_property
-    def _index(self) -> dict[bytes, int]:
-        skip = self._tab + 1
+    def _offsets_by_name(self) -> dict[bytes, int]:
+        skip = self._tab_column + 1
         names = (record[skip:] for record in self._listing.split(b"\0"))
-        return dict(zip(names, self._starts, strict=False))
+        return dict(zip(names, self._offsets, strict=False))
 
-    def _name(self, start: int) -> bytes:
-        # Modes and object IDs have fixed lengths, so the tab has the same offset in every record.
-        return self._listing[start + self._tab + 1 : self._listing.index(b"\0", start)]
+    def _name(self, offset: int) -> bytes:
+        return self._listing[offset + self._tab_column + 1 : self._listing.index(b"\0", offset)]
 
-    def _path(self, start: int) -> str:
-        return self._prefix + self._name(start).decode(errors="surrogateescape")
+    def _path(self, offset: int) -> str:
+        return self._prefix + self._name(offset).decode(errors="surrogateescape")
 
-    def _entry(self, start: int) -> TreeEntry:
-        mode, oid = self._listing[start : start + self._tab].decode().split(" ")
+    def _entry(self, offset: int) -> TreeEntry:
+        mode, oid = self._listing[offset : offset + self._tab_column].decode().split(" ")
         return TreeEntry(mode, oid)
 
 
 def list_tree(tree: str, read_many: Callable[[Iterable[str]], Mapping[str, bytes]], oid_size: int) -> bytes:
     """Build a TreeListing's records, reading one directory level per batch. `oid_size` is in bytes."""
     entry = re.compile(rb"([0-7]+) ([^\0]+)\0(.{%d})" % oid_size, re.DOTALL)
-    folders: dict[str, bytes] = {}
+    tree_objects: dict[str, bytes] = {}
     level = {tree}
     while level:
-        read = read_many(level)
-        folders.update(read)
-        subtrees = {child[2].hex() for data in read.values() for child in entry.findall(data) if child[0] == _FOLDER}
-        level = subtrees - folders.keys()
-    return b"".join(_files(tree, b"", folders, entry))
+        contents = read_many(level)
+        tree_objects.update(contents)
+        subtrees: set[str] = set()
+        for content in contents.values():
+            subtrees |= {oid.hex() for mode, _name, oid in entry.findall(content) if mode == _DIRECTORY_MODE}
+        level = subtrees - tree_objects.keys()
+    return b"".join(_records(tree, b"", tree_objects, entry))
 
 
 def paths_under(files: Collection[str], paths: Iterable[str]) -> list[str]:
@@ -233,7 +244,7 @@ def paths_under(files: Collection[str], paths: Iterable[str]) -> list[str]:
 
 def is_pointer(content: bytes) -> bool:
     """Check whether the content starts like an LFS pointer."""
-    return content.startswith(_VERSION)
+    return content.startswith(_LFS_POINTER_START)
 
 
 class _Items(ItemsView[str, TreeEntry]):
@@ -250,9 +261,9 @@ class _Values(ValuesView[TreeEntry]):
         return (entry for _, entry in self._mapping.under(""))
 
 
-def _files(tree: str, prefix: bytes, folders: Mapping[str, bytes], entry: re.Pattern[bytes]) -> Iterator[bytes]:
-    for mode, name, oid in entry.findall(folders[tree]):
-        if mode == _FOLDER:
-            yield from _files(oid.hex(), prefix + name + b"/", folders, entry)
+def _records(tree: str, prefix: bytes, tree_objects: Mapping[str, bytes], entry: re.Pattern[bytes]) -> Iterator[bytes]:
+    for mode, name, oid in entry.findall(tree_objects[tree]):
+        if mode == _DIRECTORY_MODE:
+            yield from _records(oid.hex(), prefix + name + b"/", tree_objects, entry)
         else:
             yield b"%b %b\t%b%b\0" % (mode, oid.hex().encode(), prefix, name)

@@ -43,12 +43,12 @@ class EmbeddedRemote:
             refused = {update.ref: RefStatus.REFUSED for update in updates}
             return PushResult(refused, {ref: f"it is checked out in {tree}" for ref, tree in busy.items()})
         null_oid = self._repository.null_oid
-        lines = ["start", *(_line(update, null_oid) for update in updates), "prepare", "commit"]
+        lines = ["start", *(_update_ref_command(update, null_oid) for update in updates), "prepare", "commit"]
         result = self._repository.git("update-ref", "--stdin", stdin="".join(f"{line}\n" for line in lines).encode())
         if result.code == 0:
-            return PushResult({update.ref: _status(update) for update in updates})
+            return PushResult({update.ref: _status_on_success(update) for update in updates})
         refused = {update.ref: RefStatus.REFUSED for update in updates}
-        return PushResult(refused, {update.ref: _reason(result) for update in updates}, result.stderr)
+        return PushResult(refused, {update.ref: _last_error_line(result) for update in updates}, result.stderr)
 
     def checked_out(self, refs: Iterable[str]) -> dict[str, Path]:
         """Return the working tree of each given ref that is checked out."""
@@ -102,7 +102,9 @@ class EmbeddedRemote:
     def default_branch(self) -> str | None:
         """Return the full name of the current branch, or None if HEAD is detached."""
         result = self._repository.git("symbolic-ref", "--quiet", "HEAD")
-        return result.stdout.decode().strip() or None if result.code == 0 else None
+        if result.code != 0:
+            return None
+        return result.stdout.decode().strip() or None
 
 
 class LocalCopy(EmbeddedRemote):
@@ -119,8 +121,8 @@ class LocalCopy(EmbeddedRemote):
         self._original = original
         self._followed = tuple(followed)
         self._seen = seen
-        self._ahead: dict[str, tuple[str, str | None]] = {}
-        """The reported and the actual commit of each followed ref for which they differ."""
+        self._substitutions: dict[str, tuple[str, str | None]] = {}
+        """The reported and the local commit, such as (B, A), of each ref for which `list` reported the remote's."""
 
     @property
     def description(self) -> str:
@@ -135,25 +137,26 @@ class LocalCopy(EmbeddedRemote):
         """Return the matching refs at their reported positions."""
         refs = super().list(*patterns)
         followed = {ref: refs.get(ref) for ref in self._followed if any(matches(ref, pattern) for pattern in patterns)}
-        reported = self._reported(followed)
+        reported = self._reported_commits(followed)
         for ref, commit in followed.items():
-            self._ahead.pop(ref, None)
+            self._substitutions.pop(ref, None)
             if ref in reported and reported[ref] != commit:
-                self._ahead[ref] = (reported[ref], commit)
+                self._substitutions[ref] = (reported[ref], commit)
         return {**refs, **reported}
 
     def _expect_actual(self, update: RefUpdate) -> RefUpdate:
-        reported, local = self._ahead.get(update.ref, (None, None))
-        return replace(update, expected=local) if reported is not None and update.expected == reported else update
+        reported, local = self._substitutions.get(update.ref, (None, None))
+        if reported is not None and update.expected == reported:
+            return replace(update, expected=local)
+        return update
 
-    def _reported(self, local: Mapping[str, str | None]) -> dict[str, str]:
-        seen = {ref: commit for ref, commit in self._seen().items() if ref in local}
+    def _reported_commits(self, local: Mapping[str, str | None]) -> dict[str, str]:
+        on_remote = {ref: commit for ref, commit in self._seen().items() if ref in local}
         own = {ref: commit for ref, commit in local.items() if commit is not None}
-        if all(ref in seen and self._contains(seen[ref], commit) for ref, commit in own.items()):
-            return {**own, **seen}
-        return {**seen, **own}
+        is_published = all(ref in on_remote and self._tip_contains(on_remote[ref], own[ref]) for ref in own)
+        return own | on_remote if is_published else on_remote | own
 
-    def _contains(self, tip: str, commit: str) -> bool:
+    def _tip_contains(self, tip: str, commit: str) -> bool:
         return tip == commit or is_ancestor(self.repository, commit, [tip])
 
 
@@ -191,12 +194,12 @@ class Offline(EmbeddedRemote):
 
     def _known_refs(self, patterns: Sequence[str]) -> tuple[dict[str, str], dict[str, str], dict[str, str]]:
         """Return the matching local, remote-tracking and fetched refs, by their names on the remote."""
-        tracking = self._original.tracking_ref(_BRANCHES) or ""
+        tracking = self._original.tracking_ref(_BRANCHES) or ""  # such as `refs/remotes/origin/`
         tracked = {}
         fetched = {}
         for ref, commit in list_refs(self.repository, *filter(None, (f"{FETCHED}/", tracking))).items():
             if ref.startswith(FETCHED):
-                name = ref.removeprefix(f"{FETCHED}/").partition("/")[2]
+                _namespace, _, name = ref.removeprefix(f"{FETCHED}/").partition("/")
                 if name not in fetched or ref == self._original.kept_ref(name):
                     fetched[name] = commit
             elif ref != f"{tracking}HEAD":
@@ -205,17 +208,18 @@ class Offline(EmbeddedRemote):
         return own, matching(tracked, patterns), matching(fetched, patterns)
 
 
-def _line(update: RefUpdate, null_oid: str) -> str:
+def _update_ref_command(update: RefUpdate, null_oid: str) -> str:
+    """Return a line for `git update-ref --stdin`, in which the all-zero `null_oid` requires an absent ref."""
     expected = update.expected or null_oid
     if update.new is None:
         return f"delete {update.ref} {expected}" if update.expected else f"verify {update.ref} {null_oid}"
     return f"update {update.ref} {update.new} {expected}"
 
 
-def _status(update: RefUpdate) -> RefStatus:
+def _status_on_success(update: RefUpdate) -> RefStatus:
     return RefStatus.UNCHANGED if update.new == update.expected else RefStatus.MOVED
 
 
-def _reason(result: GitResult) -> str:
+def _last_error_line(result: GitResult) -> str:
     lines = result.stderr.splitlines()
     return lines[-1] if lines else "refused"

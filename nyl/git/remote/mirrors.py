@@ -43,27 +43,27 @@ def mirror(project: Repository, cache: Path, url: str, timeout: float = DEFAULT_
 
     Relative paths start at the project root. Raises NYL-URL-REFUSED or NYL-REMOTE-UNAVAILABLE.
     """
-    location = _absolute(project, check_url(url))
+    location = _absolute_url(project, check_url(url))
     git_dir = _persistent_path(project, location)
     if not (git_dir / "HEAD").exists():
         git_dir = _cache_path(cache, location)
     git_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    object_format = _known_format(git_dir)
+    object_format = _format_if_exists(git_dir)
     if object_format is None:
         with file_lock(git_dir.with_suffix(".lock")):
-            object_format = _known_format(git_dir)
+            object_format = _format_if_exists(git_dir)  # Another process may have created the mirror first.
             if object_format is None:
                 object_format = _remote_format(project, location, timeout)
-                shutil.rmtree(_cache_path(cache, location), ignore_errors=True)  # A partly deleted cache.
+                shutil.rmtree(_cache_path(cache, location), ignore_errors=True)
                 _create(project, location, git_dir, object_format)
     return _Mirror(_open(project, location, git_dir, object_format).with_gitpython(), location, timeout)
 
 
 def offline_mirror(project: Repository, cache: Path, url: str) -> Remote:
     """Open a mirror offline, falling back to the project's repository if none exists. Raises NYL-URL-REFUSED."""
-    location = _absolute(project, check_url(url))
+    location = _absolute_url(project, check_url(url))
     for git_dir in (_persistent_path(project, location), _cache_path(cache, location)):
-        object_format = _known_format(git_dir)
+        object_format = _format_if_exists(git_dir)
         if object_format is not None:
             return Remote(_open(project, location, git_dir, object_format), location)
     return Remote(project, location)
@@ -75,12 +75,12 @@ def persistent_mirror(project: Repository, cache: Path, url: str) -> Remote:
     It stores unpublished work, which must survive clearing the cache. It starts as a copy of the cached mirror, and
     `mirror` returns it from then on.
     """
-    location = _absolute(project, check_url(url))
+    location = _absolute_url(project, check_url(url))
     git_dir = _persistent_path(project, location)
     cached = _cache_path(cache, location)
     git_dir.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with file_lock(git_dir.with_suffix(".lock")):
-        object_format = _known_format(git_dir) or _known_format(cached) or project.object_format
+        object_format = _format_if_exists(git_dir) or _format_if_exists(cached) or project.object_format
         if not (git_dir / "HEAD").exists():
             _create(project, location, git_dir, object_format, copy_from=cached)
     return Remote(_open(project, location, git_dir, object_format), location)
@@ -97,17 +97,17 @@ class _Mirror(Remote):
         return True
 
     def _fetch_refspecs(self, refspecs: Sequence[str], options: Sequence[str]) -> None:
-        _git(self._run_fetch).fetch(*FETCH_OPTIONS, *options, "--", self._address, *refspecs, prune=True)
+        _gitpython(self._run_fetch).fetch(*FETCH_OPTIONS, *options, "--", self._address, *refspecs, prune=True)
 
     def _read_refs(self, namespace: str) -> dict[str, str]:
-        return parse_refs(_git(self.repository.checked).for_each_ref(namespace, format=REF_FORMAT))
+        return parse_refs(_gitpython(self.repository.checked).for_each_ref(namespace, format=REF_FORMAT))
 
 
 def _create(project: Repository, url: str, git_dir: Path, object_format: str, copy_from: Path | None = None) -> None:
     """Create a bare repository atomically, with the refs of `copy_from` if that repository exists."""
     staging = Path(tempfile.mkdtemp(prefix=f"{git_dir.name}.", dir=git_dir.parent))
     try:
-        git = _git(_open(project, url, staging, object_format).with_gitpython().checked)
+        git = _gitpython(_open(project, url, staging, object_format).with_gitpython().checked)
         # The user's template and ref format must not apply: stale lock removal relies on the files backend.
         git(c="init.defaultRefFormat=files").init(
             bare=True, template="", object_format=object_format, initial_branch="none"
@@ -119,7 +119,7 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
         shutil.rmtree(staging, ignore_errors=True)
 
 
-def _git(run: Callable[..., object]) -> "Git":
+def _gitpython(run: Callable[..., object]) -> "Git":
     try:
         return gitpython_commands(run)
     except OSError as error:
@@ -127,17 +127,18 @@ def _git(run: Callable[..., object]) -> "Git":
 
 
 def _open(project: Repository, url: str, git_dir: Path, object_format: str) -> Repository:
-    gateway = project.gateway.with_config(_transport(project, url))
+    gateway = project.gateway.with_config(_transport_settings(project, url))
     repository = Repository.open_bare(git_dir, object_format, gateway, project.clock, project.on_wait)
     repository.signing = replace(project.signing, is_required=False)
     return repository
 
 
-def _transport(project: Repository, url: str) -> list[tuple[str, str]]:
+def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
     """Return the HTTP, SSH, credential and URL rewrite settings that a mirror inherits from the project's clone.
 
-    actions/checkout stores its token in a header for the whole server, which overrides all other credentials. Another
-    repository therefore gets that header only if the user supplied its token and has not set NYL_GIT_TOKEN.
+    actions/checkout stores its token in a header for the whole server, which overrides all other credentials. For
+    another repository on that server, the header is removed if it has the job's own token, or if NYL_GIT_TOKEN is set
+    and should be used instead. Otherwise it has a token that the user passed to actions/checkout, and is kept.
     """
     settings = list(project.settings.transport())
     server = _other_repository_server(project, url)
@@ -146,15 +147,28 @@ def _transport(project: Repository, url: str) -> list[tuple[str, str]]:
     environ = project.gateway.variables
     header = f"http.{server}/.extraheader"
     if not environ.get(_TOKEN):
-        job_token = environ.get("NYL_ACTION_JOB_TOKEN_SHA256", "")
-        return [(name, value) for name, value in settings if name != header or _token_digest(value) != job_token]
-    settings = [(name, value) for name, value in settings if name != header or _token_digest(value) is None]
+        job_token_digest = environ.get("NYL_ACTION_JOB_TOKEN_SHA256", "")
+
+        def has_job_token(name: str, value: str) -> bool:
+            return name == header and _token_digest(value) == job_token_digest
+
+        return [setting for setting in settings if not has_job_token(*setting)]
+
+    def has_any_token(name: str, value: str) -> bool:
+        return name == header and _token_digest(value) is not None
+
+    without_tokens = [setting for setting in settings if not has_any_token(*setting)]
+    return [*without_tokens, *_token_helper_settings(project, server)]
+
+
+def _token_helper_settings(project: Repository, server: str) -> list[tuple[str, str]]:
+    """Return the settings with which Git uses NYL_GIT_TOKEN for a server."""
     # The empty value disables general helpers, which would store the token on the runner. A helper for one owner or
     # repository is added again, so that it takes precedence.
     helper = f"credential.{server}.helper"
     narrower = re.compile(rf"credential\.{re.escape(server)}/.+\.helper")
     kept = [(setting.name, setting.value) for setting in project.settings.settings if narrower.fullmatch(setting.name)]
-    return [*settings, (helper, ""), *kept, (helper, _TOKEN_HELPER)]
+    return [(helper, ""), *kept, (helper, _TOKEN_HELPER)]
 
 
 def _other_repository_server(project: Repository, url: str) -> str | None:
@@ -179,24 +193,25 @@ def _token_digest(header: str) -> str | None:
 
 
 def _persistent_path(project: Repository, location: str) -> Path:
-    return project.common_dir / "nyl" / "repositories" / _name(location)
+    return project.common_dir / "nyl" / "repositories" / _directory_name(location)
 
 
 def _cache_path(cache: Path, location: str) -> Path:
-    return cache / "repositories" / _name(location)
+    return cache / "repositories" / _directory_name(location)
 
 
-def _name(location: str) -> str:
+def _directory_name(location: str) -> str:
     return hashlib.sha256(location.encode()).hexdigest()[:32]
 
 
-def _absolute(project: Repository, url: str) -> str:
+def _absolute_url(project: Repository, url: str) -> str:
     if "://" in url or not is_local(url):
         return url
     return os.path.normpath((project.root or project.git_dir) / url)
 
 
-def _known_format(git_dir: Path) -> str | None:
+def _format_if_exists(git_dir: Path) -> str | None:
+    """Return a repository's hash algorithm, or None if the repository does not exist."""
     if not (git_dir / "HEAD").exists():
         return None
     return "sha256" if "objectformat = sha256" in (git_dir / "config").read_text() else "sha1"

@@ -50,7 +50,9 @@ def forget_fetched(repository: Repository, prefixes: Collection[str], commits: C
     for digest, refs in _namespaces(repository).items():
         # Releases up to 0.4.0 recorded no patterns.
         is_unused = any(map(is_obsolete, _patterns(repository, digest) or refs))
-        obsolete = [ref for ref in refs if is_unused or is_obsolete(ref) or ref in by_id]
+        obsolete = refs
+        if not is_unused:
+            obsolete = [ref for ref in refs if is_obsolete(ref) or ref in by_id]
         if not (obsolete or is_unused):
             continue
         lock = _lock_file(repository, digest)

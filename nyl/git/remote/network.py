@@ -94,25 +94,31 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
     def is_overdue() -> bool:
         if gateway.deadline is not None:
             return time.monotonic() > gateway.deadline
-        return time.monotonic() - began > step.timeout and (gateway.is_cancelled() or not step.go_on())
+        if time.monotonic() - began <= step.timeout:
+            return False
+        return gateway.is_cancelled() or not step.go_on()
 
     with _trace_directory(repository) as directory:
         detector = StallDetector(Path(directory), step.timeout)
+
+        def must_stop(stderr: bytes) -> bool:
+            return is_cancelled() or is_overdue() or detector.is_stalled(stderr)
+
         result = gateway.run(
             repository.command(*step.command),
             step.cwd or repository.root or repository.git_dir,
             step.stdin,
             extra={**detector.variables, **step.variables},
             on_slow=lambda: repository.on_wait(f"waiting to {step.doing}"),
-            watch=lambda stderr: is_cancelled() or is_overdue() or detector.is_stalled(stderr),
+            watch=must_stop,
         )
         result = replace(result, stderr=without_progress(result.stderr), packets=detector.packets())
     # Many callers only test the exit code. Local commands are not traced, because they can quote a filter's password.
     if result.code != 0 and result.stderr:
         trace_error(f"git {step.command[0]} failed: {result.stderr}")
-    if result.code == TIMED_OUT and is_cancelled():
+    if result.code == TIMED_OUT and is_cancelled():  # The gateway reports every stop by `watch` as a timeout.
         return replace(result, code=CANCELLED)
-    if result.code != 0 and TOO_SLOW in result.stderr:
+    if result.code != 0 and TOO_SLOW in result.stderr:  # curl's low-speed limit stopped the transfer.
         return replace(result, code=TIMED_OUT)
     return result
 

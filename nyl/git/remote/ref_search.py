@@ -15,7 +15,8 @@ from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH, stored_parents
 from nyl.git.updates import RefStore, matching
 
-_LATEST_REFS = 30
+_LATEST_REF_COUNT = 30
+"""How many of the highest-numbered refs are searched before the rest."""
 _REFS_PER_FETCH = 4000
 """Keeps the server from preparing a response for so long that the fetch counts as stalled."""
 
@@ -64,24 +65,28 @@ def search_refs(
         return Reachability(bool(search_history(remote, commit, fetched.values(), list(fetched))), fetched)
     prefixes = [glob.partition("*")[0] + "*" for glob in globs]
     listing = list_refs("HEAD", *prefixes)
-    matched = _matching(listing, globs)
-    searched = {**matched, **fetched}
+    matched = _matching_globs(listing, globs)
+    candidates = {**matched, **fetched}
     if commit in matched.values() or search_history(remote, commit, fetched.values(), list(fetched)):
-        return Reachability(True, searched)
-    local = set(stored_parents(remote.repository, set(matched.values())))
-    if is_ancestor(remote.repository, commit, local):
-        return Reachability(True, searched)
-    for tips in _likeliest_first(matched, listing.get("HEAD")):
-        # A shallow clone fetches the tips during the search, without their files.
-        has_tips = remote.repository.is_shallow or remote.fetch_commits(sorted(tips - local), 1)
-        found = search_history(remote, commit, tips, ()) if has_tips else None
-        if found is None:
-            # The remote rejects commit IDs, or a ref has moved since the listing.
-            current = _matching(remote.fetch_depth(FULL_DEPTH, *prefixes), globs)
-            return Reachability(is_ancestor(remote.repository, commit, current.values()), searched)
-        if found:
-            return Reachability(True, searched)
-    return Reachability(False, searched)
+        return Reachability(True, candidates)
+    local_tips = set(stored_parents(remote.repository, set(matched.values())))  # Its keys are the existing commits.
+    if is_ancestor(remote.repository, commit, local_tips):
+        return Reachability(True, candidates)
+    for tips in _likeliest_first(matched, default_tip=listing.get("HEAD")):
+        is_reachable = _search_tips(remote, commit, tips, local_tips)
+        if is_reachable is None:
+            current = _matching_globs(remote.fetch_depth(FULL_DEPTH, *prefixes), globs)
+            return Reachability(is_ancestor(remote.repository, commit, current.values()), candidates)
+        if is_reachable:
+            return Reachability(True, candidates)
+    return Reachability(False, candidates)
+
+
+def _search_tips(remote: RefStore, commit: str, tips: set[str], local_tips: set[str]) -> bool | None:
+    """Check whether `commit` is reachable from `tips`, or return None if they cannot be fetched by ID."""
+    if not remote.repository.is_shallow and not remote.fetch_commits(sorted(tips - local_tips), 1):
+        return None
+    return search_history(remote, commit, tips, ())
 
 
 class WatchingRemote(Remote):
@@ -98,22 +103,19 @@ class WatchingRemote(Remote):
     def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
         """Return the refs that match the patterns, as `Remote.fetch_tips` returns them."""
         watched = self._watched
-        # Every read of a state refreshes the watched refs, so that they can be compared with it.
-        refreshes = complete or not watched.fetched.keys() >= set(tips)
-        extra = sorted(watched.wanted.difference(() if refreshes else watched.fetched, tips, complete))
-        requested = (*tips, *extra, *complete)
-        states = frozenset(watched.states)
-        if tips or not watched.fetched.keys() >= set(extra):
-            refs = self._fetch_tips((*tips, *extra), complete, watched.depth)
+        added = self._refs_to_add(tips, complete)
+        requested = (*tips, *added, *complete)
+        states_read_before = frozenset(watched.states)
+        if tips or self._has_unfetched(added):
+            refs = self._fetch_tips((*tips, *added), complete, watched.depth)
             watched.depth = 1
         else:
-            # Refs that were fetched before need no depth, which could cost the state refs a second round trip.
-            refs = super().fetch_tips((), requested)
+            refs = super().fetch_tips(tips=(), complete=requested)
         moved = {ref: refs[ref] for ref in watched.wanted & refs.keys() if refs[ref] != watched.fetched.get(ref)}
         watched.fetched.update({ref: refs.get(ref) for ref in requested})
-        watched.fetched_with.update(dict.fromkeys(requested, states.union(refs.values())))
+        watched.fetched_with.update(dict.fromkeys(requested, states_read_before.union(refs.values())))
         if self.repository.is_shallow:
-            self._connect(moved)
+            self._fill_gaps(moved)
         return matching(refs, (*tips, *complete))
 
     def list_once(self, *patterns: str) -> dict[str, str]:
@@ -122,16 +124,28 @@ class WatchingRemote(Remote):
             self._watched.listings[patterns] = self.list_commits(*patterns)
         return self._watched.listings[patterns]
 
-    def _connect(self, tips: Mapping[str, str]) -> None:
+    def _refs_to_add(self, tips: Sequence[str], complete: Sequence[str]) -> list[str]:
+        watched = self._watched
+        if complete or self._has_unfetched(tips):
+            return sorted(watched.wanted.difference(tips, complete))
+        return sorted(watched.wanted.difference(watched.fetched, tips, complete))
+
+    def _has_unfetched(self, refs: Sequence[str]) -> bool:
+        return not self._watched.fetched.keys() >= set(refs)
+
+    def _fill_gaps(self, tips: Mapping[str, str]) -> None:
         """Fetch the commits between new tips and their remote-tracking branches. A gap would break `git pull`."""
-        names = {ref: name for ref in tips if (name := self.tracking_ref("refs/heads/HEAD" if ref == "HEAD" else ref))}
-        tracked = list_refs(self.repository, *names.values()) if names else {}
-        for ref, name in names.items():
+        tracking_refs = {}
+        for ref in tips:
+            if name := self.tracking_ref("refs/heads/HEAD" if ref == "HEAD" else ref):
+                tracking_refs[ref] = name
+        tracked = list_refs(self.repository, *tracking_refs.values()) if tracking_refs else {}
+        for ref, name in tracking_refs.items():
             if name in tracked:
                 fetch_between(self, tracked[name], tips[ref], [ref])
 
 
-def _matching(refs: Mapping[str, str], globs: Sequence[str]) -> dict[str, str]:
+def _matching_globs(refs: Mapping[str, str], globs: Sequence[str]) -> dict[str, str]:
     return {ref: oid for ref, oid in refs.items() if any(fnmatchcase(ref, glob) for glob in globs)}
 
 
@@ -141,6 +155,6 @@ def _likeliest_first(refs: Mapping[str, str], default_tip: str | None) -> Iterat
         yield {default_tip}
     latest = sorted(refs, key=lambda ref: (len(ref), ref), reverse=True)
     tips = list(dict.fromkeys(refs[ref] for ref in latest if refs[ref] != default_tip))
-    yield set(tips[:_LATEST_REFS])
-    for start in range(_LATEST_REFS, len(tips), _REFS_PER_FETCH):
+    yield set(tips[:_LATEST_REF_COUNT])
+    for start in range(_LATEST_REF_COUNT, len(tips), _REFS_PER_FETCH):
         yield set(tips[start : start + _REFS_PER_FETCH])

@@ -44,7 +44,7 @@ _MAX_COMMIT_REFS = 100
 """Larger fetches by ID create no refs, because every ref slows down later Git commands."""
 
 FETCH_OPTIONS = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules")
-_FLAGS = {
+_PORCELAIN_FLAGS = {
     " ": RefStatus.MOVED,
     "+": RefStatus.MOVED,
     "-": RefStatus.MOVED,
@@ -52,6 +52,7 @@ _FLAGS = {
     "=": RefStatus.UNCHANGED,
     "!": RefStatus.REFUSED,
 }
+"""The meaning of the first character in a line of `git push --porcelain`."""
 _DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
 _ALIAS = "nyl-remote"
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
@@ -91,10 +92,16 @@ class Remote:
         configured = repository.remote_url(url_or_name) if is_name else None
         self._repository = repository
         self._timeout = timeout
-        self._url = configured if configured is not None else check_url(url_or_name)
-        self._settings = () if configured is None else _alias(repository, url_or_name)
-        self._address = url_or_name if configured is None else _ALIAS
-        self._name = None if configured is None else url_or_name
+        self._settings: tuple[tuple[str, str], ...] = ()
+        self._name: str | None = None
+        if configured is None:
+            self._url = check_url(url_or_name)
+            self._address = url_or_name
+        else:
+            self._url = configured
+            self._address = _ALIAS
+            self._settings = _alias_settings(repository, url_or_name)
+            self._name = url_or_name
 
     @property
     def repository(self) -> Repository:
@@ -119,7 +126,7 @@ class Remote:
         receiver = receive_pack(self._repository, self._url)
         command += [f"--receive-pack={receiver}"] if receiver else []
         command += ["--", self._address, *(f"{update.new or ''}:{update.ref}" for update in updates)]
-        step = replace(self._step(command, "push to"), go_on=go_on)
+        step = replace(self._network_command(command, "push to"), go_on=go_on)
         answer = run_network_command(self._repository, step, lambda result: _has_push_status(result) or not go_on())
         if not _has_push_status(answer.result):
             unknown = {update.ref: RefStatus.UNKNOWN for update in updates}
@@ -156,29 +163,28 @@ class Remote:
 
     def _fetch_tips(self, tips: Sequence[str], complete: Sequence[str], depth: int) -> dict[str, str]:
         patterns = (*tips, *complete)
-        with self._namespace(patterns) as namespace:
-            options = self._depth_options(depth) if tips and not is_boundary_locked(self._repository) else ()
-            before = boundary(self._repository)
+        with self._lock_namespace(patterns) as namespace:
+            can_limit_depth = tips and not is_boundary_locked(self._repository)
+            options = self._depth_options(depth) if can_limit_depth else ()
+            old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
-            cut = (boundary(self._repository) - before).intersection(matching(refs, complete).values())
-            # The depth also truncated some `complete` refs. Git skips commits that a local ref already reaches, so
-            # those refs are deleted before the second fetch.
-            if cut:
-                deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in cut)
+            truncated = (boundary(self._repository) - old_boundary).intersection(matching(refs, complete).values())
+            if truncated:
+                deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in truncated)
                 self._repository.checked("update-ref", "--stdin", stdin=os.fsencode(deletions))
-                remove_from_boundary(self._repository, cut)
+                remove_from_boundary(self._repository, truncated)
                 refs = self._fetch_into(namespace, patterns, ())
         return matching(refs, patterns)
 
     def _fetch(self, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
-        with self._namespace(patterns) as namespace:
+        with self._lock_namespace(patterns) as namespace:
             return matching(self._fetch_into(namespace, patterns, options), patterns)
 
     def _depth_options(self, depth: int | None) -> tuple[str, ...]:
         return (f"--depth={depth}",) if depth and self.may_be_shallow else ()
 
     @contextmanager
-    def _namespace(self, patterns: Sequence[str]) -> Iterator[str]:
+    def _lock_namespace(self, patterns: Sequence[str]) -> Iterator[str]:
         """Lock the patterns' private namespace, so that no concurrent fetch replaces its refs before they are read.
 
         All fetches into a shallow repository take turns, because Git fails if the boundary is locked or changes.
@@ -205,41 +211,43 @@ class Remote:
         """Fetch commits by ID in one attempt and return whether that succeeded. See `fetch_depth` for `depth`."""
         if not oids:
             return True
-        with self._namespace(()) as namespace, preserving_history(self._repository):
-            return succeeded(run_network_command_once(self._repository, self._commits_step(namespace, oids, depth)))
+        with self._lock_namespace(()) as namespace, preserving_history(self._repository):
+            step = self._fetch_by_id_command(namespace, oids, depth)
+            return succeeded(run_network_command_once(self._repository, step))
 
     def request_commits(self, oids: Collection[str], depth: int) -> CommitFetch:
         """Like `fetch_commits`, but retry, and raise NYL-REMOTE-UNAVAILABLE if the connection fails."""
         if not oids:
             return CommitFetch.FETCHED
-        with self._namespace(()) as namespace, preserving_history(self._repository):
-            return self._request(self._repository, self._commits_step(namespace, oids, depth))[0]
+        with self._lock_namespace(()) as namespace, preserving_history(self._repository):
+            outcome, _ = self._request(self._repository, self._fetch_by_id_command(namespace, oids, depth))
+            return outcome
 
     def request_graph(self, oids: Collection[str], depth: int) -> CommitFetch:
         """Like `request_commits`, but fetch no files, and add the commits only to the clone's `CommitGraph`."""
         repository = self._repository
         command = ("fetch", *FETCH_OPTIONS, f"--depth={depth}", "--stdin")
-        plain = replace(
-            self._step((*command, "--", _ALIAS), "fetch commits from"),
+        with_files = replace(
+            self._network_command((*command, "--", _ALIAS), "fetch commits from"),
             settings=self._settings or ((f"remote.{_ALIAS}.url", self._url),),
             stdin="\n".join(oids).encode(),
             cwd=repository.root or repository.git_dir,
         )
         try:
-            with self._namespace(()), scratch_repository(repository) as scratch:
-                outcome, result = self._request(scratch, treeless(plain, _ALIAS))
+            with self._lock_namespace(()), scratch_repository(repository) as scratch:
+                outcome, result = self._request(scratch, treeless(with_files, _ALIAS))
                 if bans_filter(result):
-                    outcome, _ = self._request(scratch, plain)
+                    outcome, _ = self._request(scratch, with_files)
                 if outcome is CommitFetch.FETCHED:
                     record_nodes(repository, read_nodes(scratch, oids))
                 return outcome
         except OSError as error:
             raise fetch_error(repository, self.description, GitResult(1, b"", str(error))) from error
 
-    def _commits_step(self, namespace: str, oids: Collection[str], depth: int | None) -> NetworkCommand:
+    def _fetch_by_id_command(self, namespace: str, oids: Collection[str], depth: int | None) -> NetworkCommand:
         command = ["fetch", *FETCH_OPTIONS, *self._depth_options(depth), "--stdin", "--", self._address]
         refspecs = [f"+{oid}:{namespace}/{COMMITS}{oid}" for oid in oids] if len(oids) <= _MAX_COMMIT_REFS else oids
-        return replace(self._step(command, "fetch from"), stdin="\n".join(refspecs).encode())
+        return replace(self._network_command(command, "fetch from"), stdin="\n".join(refspecs).encode())
 
     def _request(self, repository: Repository, step: NetworkCommand) -> tuple[CommitFetch, GitResult]:
         result = run_network_command(repository, step, lambda last: commit_fetch(last) is not None).result
@@ -273,7 +281,7 @@ class Remote:
 
         if not self._url.startswith(("http://", "https://")):
             return None
-        step = self._step(("ls-remote", "--", self._address, "HEAD"), "read the time of")
+        step = self._network_command(("ls-remote", "--", self._address, "HEAD"), "read the time of")
         traced = replace(step, variables={"GIT_TRACE_CURL": "1", "GIT_TRACE_CURL_NO_DATA": "1"})
         dates = _DATE_HEADER.findall(run_network_command_once(self._repository, traced).stderr)
         try:
@@ -282,7 +290,7 @@ class Remote:
             return None
 
     def _query(self, *command: str) -> bytes:
-        result = run_network_command(self._repository, self._step(command, "list the refs of")).result
+        result = run_network_command(self._repository, self._network_command(command, "list the refs of")).result
         if not succeeded(result):
             raise unavailable(self.description, result)
         return result.stdout
@@ -308,19 +316,21 @@ class Remote:
         return list_refs(self._repository, namespace)
 
     def _run_fetch(self, *command: str) -> None:
-        plain = tuple(word for word in command if not word.startswith("--depth="))
+        without_depth = tuple(word for word in command if not word.startswith("--depth="))
 
-        def needs_plain(result: GitResult) -> bool:
-            return plain != command and _rejects_depth(result)
+        def failed_on_depth(result: GitResult) -> bool:
+            return without_depth != command and _rejects_depth(result)
 
-        step = self._step(command, "fetch from")
-        result = run_network_command(self._repository, step, lambda last: succeeded(last) or needs_plain(last)).result
-        if needs_plain(result):
-            self._run_fetch(*plain)
+        def is_final(result: GitResult) -> bool:
+            return succeeded(result) or failed_on_depth(result)
+
+        result = run_network_command(self._repository, self._network_command(command, "fetch from"), is_final).result
+        if failed_on_depth(result):
+            self._run_fetch(*without_depth)
         elif not succeeded(result):
             raise fetch_error(self._repository, self.description, result)
 
-    def _step(self, command: Sequence[str], doing: str) -> NetworkCommand:
+    def _network_command(self, command: Sequence[str], doing: str) -> NetworkCommand:
         return NetworkCommand(command, f"{doing} {self.description}", self._timeout, self._settings)
 
     def _digest(self, patterns: Sequence[str]) -> str:
@@ -348,7 +358,7 @@ def remove_dead_locks(repository: Repository, namespace: str) -> bool:
     dead = [
         lock
         for lock in (repository.common_dir / namespace).rglob("*.lock")
-        if now - _changed_at(lock) > _STALE_LOCK_SECONDS
+        if now - _modified_at(lock) > _STALE_LOCK_SECONDS
     ]
     for lock in dead:
         lock.unlink(missing_ok=True)
@@ -392,11 +402,11 @@ def explain_push_failure(result: PushResult) -> PushFailureCause | None:
     return None
 
 
-def _alias(repository: Repository, name: str) -> tuple[tuple[str, str], ...]:
-    """Return the settings of an alias remote that shares only the connection settings.
+def _alias_settings(repository: Repository, name: str) -> tuple[tuple[str, str], ...]:
+    """Return the settings that define `_ALIAS` with the URLs and other connection settings of the remote `name`.
 
-    The alias has no tracking branches, pruning or filters. It is passed in the environment, which keeps the URL off the
-    command line.
+    Unlike that remote, the alias has no tracking branches, pruning or filters. Git receives these settings in the
+    environment, which keeps the URL off the command line.
     """
     prefix = f"remote.{name}."
     settings: dict[str, str] = {}
@@ -419,15 +429,15 @@ def _has_push_status(result: GitResult) -> bool:
 
 
 def _parse_push_status(updates: Sequence[RefUpdate], result: GitResult, tries: int) -> PushResult:
-    missing = RefStatus.MOVED if result.code == 0 else RefStatus.UNKNOWN
-    statuses = {update.ref: missing for update in updates}
+    status_if_unlisted = RefStatus.MOVED if result.code == 0 else RefStatus.UNKNOWN
+    statuses = {update.ref: status_if_unlisted for update in updates}
     reasons = {}
     for line in result.stdout.decode(errors="replace").splitlines():
         flag, _, rest = line.partition("\t")
         names, _, summary = rest.partition("\t")
         ref = names.rpartition(":")[2]
-        if flag in _FLAGS and ref in statuses:
-            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_UNSENT) else _FLAGS[flag]
+        if flag in _PORCELAIN_FLAGS and ref in statuses:
+            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_UNSENT) else _PORCELAIN_FLAGS[flag]
             if flag == "!":
                 reasons[ref] = without_credentials(summary.partition("] ")[2].strip("()") or summary)
     return PushResult(statuses, reasons, result.stderr, answered=True, tries=tries)
@@ -445,7 +455,7 @@ def _has_user_hooks(repository: Repository) -> bool:
     )
 
 
-def _changed_at(path: Path) -> float:
+def _modified_at(path: Path) -> float:
     try:
         return path.stat().st_mtime
     except FileNotFoundError:

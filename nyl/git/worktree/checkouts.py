@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping
 from functools import cached_property
 from pathlib import Path
 from types import MappingProxyType
+from typing import NamedTuple
 
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
@@ -30,7 +31,15 @@ _SCANNING = threading.Lock()
 _MAX_PATHSPECS = 1000
 """`git checkout` compares every pathspec with every file, which takes seconds for 10,000 of each."""
 
-_Target = tuple[str, tuple[str, ...] | None]
+_DIRECTORY_MODE = b"040000 "
+
+
+class _Target(NamedTuple):
+    """What to check out."""
+
+    commit: str
+    paths: tuple[str, ...] | None
+    """None selects the whole commit, and an empty tuple selects no files."""
 
 
 class CheckoutSlot:
@@ -53,10 +62,11 @@ class CheckoutSlot:
         self._finished_ns = 0
         """When the checkout was handed over. A file that is not older can change without getting a new timestamp."""
         self._root_mode = 0
-        self._watch: Watch | None = None
+        self._change_watch: Watch | None = None
         self._read_watch: Watch | None = None
         self._clones: tuple[Clone, ...] = ()
-        self._metadata: dict[str, GitDirectory] = {}
+        self._dot_git_directories: dict[str, GitDirectory] = {}
+        """By path, such as `.git` or `vendor/lib/.git`. Each detects and undoes its own changes."""
         self._filtered: FilteredContents = {}
         self._filtered_stamps: dict[str, Stamp] = {}
 
@@ -76,18 +86,16 @@ class CheckoutSlot:
         """
         with self._lock:
             try:
-                self._use(clones)
-                if (filtered or self._filtered) and (self._target, self._filtered) != ((commit, paths), filtered):
+                self._set_clones(clones)
+                target = _Target(commit, paths)
+                has_filtered_files = filtered or self._filtered
+                if has_filtered_files and (self._target != target or self._filtered != filtered):
                     self._target = None  # Git does not know the contents of these files, so it cannot update them.
                 self._filtered = filtered
-                self._reset((commit, paths))
+                self._reset(target)
                 for path in set(self._folder.iterdir()) - {self._tree, self._git_dir}:
                     remove(path)  # a unit wrote to `..`
-                written = [directory.restore() for directory in self._metadata.values()]
-                if any(written):
-                    self._end_read_watch()  # It does not cover the new `.git` directory.
-                    if self._watch is not None:
-                        self._watch.forget()
+                self._restore_dot_git_directories()
             except OSError as error:
                 self._target = None
                 raise NylError(
@@ -116,67 +124,89 @@ class CheckoutSlot:
     def close(self) -> None:
         """Stop watching and remove the slot's directory."""
         with self._lock:
-            self._end_watch()
+            self._end_watches()
             self._target = None
             if self._folder.exists():
                 remove(self._folder)
 
-    def _use(self, clones: tuple[Clone, ...]) -> None:
-        """Start over if the repositories change, unless only the commit of a single repository does."""
-        if clones != self._clones and not len(clones) == len(self._clones) == 1:
+    @property
+    def _submodules(self) -> tuple[Clone, ...]:
+        return self._clones[1:]
+
+    def _set_clones(self, clones: tuple[Clone, ...]) -> None:
+        """Start over if the repositories have changed. A single repository can switch to another commit instead."""
+        is_single_repository = len(clones) == len(self._clones) == 1
+        if clones != self._clones and not is_single_repository:
             self._target = None
         self._clones = clones
 
     def _reset(self, target: _Target) -> None:
-        attributes = None
         if self._target is None or not self._root_exists():
             self._recreate()
+            self._populate(target)
         elif self._target == target:
-            missing = self._clean_reported()
-            if missing:
-                self._restore_files(missing)
-            elif missing is None:
-                self._scan_and_watch()
-            return
-        elif self._target[1] is not None or target[1] is not None:
-            self._clear_tree()
+            self._undo_changes()
+        elif self._target.paths is None and target.paths is None:
+            self._switch_commit(target)
         else:
-            attributes = self._attributes()
-            if self._clean_reported() is None:
-                with _SCANNING:
-                    self._clean(self._baseline())
-        self._end_watch()
+            self._clear_tree()
+            self._populate(target)
+
+    def _populate(self, target: _Target) -> None:
+        self._end_watches()
         self._check_out(target)
         self._target = target
-        self._finish()
-        # Git does not rewrite an unchanged file whose attributes, such as `eol`, have changed.
-        if attributes is not None and attributes != self._attributes():
+        self._complete_checkout()
+
+    def _undo_changes(self) -> None:
+        to_restore = self._remove_watched_changes()
+        if to_restore is None:
+            self._scan_and_watch()
+        elif to_restore:
+            self._restore_files(to_restore)
+
+    def _switch_commit(self, target: _Target) -> None:
+        """Move from one whole commit to another. Git writes only the files that differ or are missing."""
+        old_attributes = self._attribute_stamps()
+        needs_scan = self._remove_watched_changes() is None
+        if needs_scan:
+            with _SCANNING:
+                self._remove_scanned_changes(self._pristine_stamps())
+        self._populate(target)
+        if old_attributes != self._attribute_stamps():
             self._target = None
             self._reset(target)
 
-    def _clean_reported(self) -> Collection[str] | None:
-        """Remove the paths that the watch reports, and return the files to restore, or None if a scan is needed."""
-        changes = self._watch.changes() if self._watch else None
-        if self._watch is None or changes is None:
+    def _restore_dot_git_directories(self) -> None:
+        were_written = [directory.restore() for directory in self._dot_git_directories.values()]
+        if any(were_written):
+            self._end_read_watch()  # It does not cover the new `.git` directory.
+            if self._change_watch is not None:
+                self._change_watch.forget()  # These writes are not a unit's changes.
+
+    def _remove_watched_changes(self) -> Collection[str] | None:
+        """Remove the paths that inotify reports, and return the files to restore, or None if a scan is needed."""
+        changes = self._change_watch.changes() if self._change_watch else None
+        if self._change_watch is None or changes is None:
             return None
-        missing = {path for path, existed in changes.items() if existed}
-        submodules = tuple(f"{clone.path}/" for clone in self._clones[1:])
-        if any(path in self._filtered or path.startswith(submodules) for path in missing):
+        to_restore = {path for path, existed in changes.items() if existed}
+        submodule_prefixes = tuple(f"{submodule.path}/" for submodule in self._submodules)
+        if any(path in self._filtered or path.startswith(submodule_prefixes) for path in to_restore):
             return None
-        for path in changes.keys() - self._metadata.keys():
-            self._remove(path)
-        self._watch.forget()
-        return missing
+        for path in changes.keys() - self._dot_git_directories.keys():
+            self._remove_if_exists(path)
+        self._change_watch.forget()
+        return to_restore
 
     def _restore_files(self, paths: Collection[str]) -> None:
         """Check out single files. They are newer than the checkout, so a later scan restores them once more."""
         listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
-        self._checked("", "checkout-index", "--force", "--index", "-z", "--stdin", stdin=listed)
-        self._renew_metadata()
-        if self._watch is not None and self._watch.add(self._tree, list(paths)):
-            self._watch.forget()
+        self._checked_git("", "checkout-index", "--force", "--index", "-z", "--stdin", stdin=listed)
+        self._renew_dot_git_directories()
+        if self._change_watch is not None and self._change_watch.add(self._tree, list(paths)):
+            self._change_watch.forget()
         else:
-            self._end_watch()
+            self._end_watches()
 
     def _root_exists(self) -> bool:
         """Check that the unit did not move the checkout directory or replace it with a link."""
@@ -186,7 +216,7 @@ class CheckoutSlot:
             return False
 
     def _recreate(self) -> None:
-        self._end_watch()
+        self._end_watches()
         if self._folder.exists():
             remove(self._folder)
         self._folder.mkdir(mode=0o700, parents=True)
@@ -203,55 +233,57 @@ class CheckoutSlot:
         self._root_mode = self._tree.lstat().st_mode
 
     def _scan_and_watch(self) -> None:
-        self._end_watch()  # A directory may have been replaced with an equal one, which is not watched.
+        self._end_watches()  # The old watch would miss a directory that a unit replaced with a copy.
         with _SCANNING:
-            baseline = self._baseline()
-            if self._clean(baseline):
-                self._restore()
+            pristine = self._pristine_stamps()
+            has_missing_files = self._remove_scanned_changes(pristine)
+            if has_missing_files:
+                self._restore_all_files()
             if self._can_watch:
-                self._watch_tree(baseline)
+                self._watch_tree(pristine)
 
-    def _clean(self, baseline: Mapping[str, Stamp]) -> bool:
+    def _remove_scanned_changes(self, pristine: Mapping[str, Stamp]) -> bool:
         """Remove added and modified files, and return whether any files need to be restored."""
         if self._tree.lstat().st_mode != self._root_mode:
             self._tree.chmod(stat.S_IMODE(self._root_mode))
         intact = 0
-        for path, stamp in scan(self._tree, skipped=self._metadata).stamps.items():
-            expected = baseline.get(path)
+        for path, stamp in scan(self._tree, skipped=self._dot_git_directories).stamps.items():
+            expected = pristine.get(path)
             if expected is not None and expected.is_folder and stamp.is_folder:
                 intact += 1
                 if stamp.mode != self._root_mode:
                     (self._tree / path).chmod(stat.S_IMODE(self._root_mode))
             elif stamp.indexed == expected and stamp.changed < self._finished_ns:
-                intact += 1
-            elif "/" not in path or posixpath.dirname(path) in baseline:
-                self._remove(path)
-        return intact < len(baseline)
+                intact += 1  # The file has the stamp from the index, and any write would have changed that stamp.
+            elif "/" not in path or posixpath.dirname(path) in pristine:
+                self._remove_if_exists(path)
+        return intact < len(pristine)
 
-    def _baseline(self) -> dict[str, Stamp]:
-        """Return the stamps of the pristine checkout."""
+    def _pristine_stamps(self) -> dict[str, Stamp]:
+        """Return the stamp that each path had when it was checked out."""
         stamps: dict[str, Stamp] = {}
-        is_empty = self._target is None or self._target[1] == ()
-        for path, repository in () if is_empty else self._repositories().items():
-            stamps |= index_stamps(self._git_dir_of(path) / "index", len(repository.null_oid) // 2, path)
+        if self._target is not None and self._target.paths != ():
+            for path, repository in self._repositories().items():
+                oid_size = len(repository.null_oid) // 2
+                stamps |= index_stamps(self._git_dir_of(path) / "index", oid_size, path)
         return stamps | self._filtered_stamps
 
-    def _attributes(self) -> dict[str, Stamp]:
+    def _attribute_stamps(self) -> dict[str, Stamp]:
         with _SCANNING:
-            return {path: stamp for path, stamp in self._baseline().items() if path.endswith(".gitattributes")}
+            return {path: stamp for path, stamp in self._pristine_stamps().items() if path.endswith(".gitattributes")}
 
-    def _remove(self, path: str) -> None:
+    def _remove_if_exists(self, path: str) -> None:
         if os.path.lexists(self._tree / path):
             remove(self._tree / path)
 
     def _repositories(self) -> dict[str, Repository]:
-        return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._clones[1:]}
+        return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._submodules}
 
-    def _restore(self) -> None:
-        self._mark("--no-skip-worktree", available=False)
+    def _restore_all_files(self) -> None:
+        self._flag_filtered("--no-skip-worktree", available=False)  # `checkout-index` would skip these files.
         for path in self._repositories():
-            self._checked(path, "checkout-index", "--all", "--force", "--index", "--quiet")
-        self._finish()
+            self._checked_git(path, "checkout-index", "--all", "--force", "--index", "--quiet")
+        self._complete_checkout()
 
     def _check_out(self, target: _Target) -> None:
         commit, paths = target
@@ -260,7 +292,7 @@ class CheckoutSlot:
         if paths is None:
             result = self._git("read-tree", "-u", "--reset", f"{commit}^{{tree}}")
         elif len(paths) > _MAX_PATHSPECS and (entries := self._tree_entries(commit, set(paths))):
-            self._checked("", "update-index", "-z", "--index-info", stdin=entries)
+            self._checked_git("", "update-index", "-z", "--index-info", stdin=entries)
             result = self._git("checkout-index", "--all", "--force", "--index")
         elif paths:
             listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
@@ -271,11 +303,11 @@ class CheckoutSlot:
         if result.code != 0:
             self._check_target_exists(target)
             raise command_failed(("checkout", commit), result)
-        for submodule in self._clones[1:]:
+        for submodule in self._submodules:
             repository = submodule.repository
             fetch_files(repository, submodule.commit)
             lay_bare(self._git_dir_of(submodule.path), repository.object_format, repository.common_dir / "objects")
-            self._checked(submodule.path, "read-tree", "-u", "--reset", f"{submodule.commit}^{{tree}}")
+            self._checked_git(submodule.path, "read-tree", "-u", "--reset", f"{submodule.commit}^{{tree}}")
 
     def _tree_entries(self, commit: str, paths: set[str]) -> bytes | None:
         """Return the `ls-tree` records of the files in `paths`, or None if the commit or a path is missing."""
@@ -283,7 +315,7 @@ class CheckoutSlot:
         records = {os.fsdecode(record.partition(b"\t")[2]): record for record in listing.stdout.split(b"\0")[:-1]}
         if listing.code != 0 or not paths <= records.keys():
             return None
-        files = {path: record for path, record in records.items() if not record.startswith(b"040000 ")}
+        files = {path: record for path, record in records.items() if not record.startswith(_DIRECTORY_MODE)}
         directories = tuple(f"{path}/" for path in paths - files.keys())
         return b"".join(files[path] + b"\0" for path in files if path in paths or path.startswith(directories))
 
@@ -297,24 +329,28 @@ class CheckoutSlot:
             if isinstance(content, bytes):
                 file.write_bytes(content)
             self._filtered_stamps[path] = Stamp.of(file.lstat()).indexed
-        self._mark("--assume-unchanged", available=True)
-        self._mark("--skip-worktree", available=False)  # A unit's `git reset --hard` must not restore ciphertext.
+        self._flag_filtered("--assume-unchanged", available=True)
+        self._flag_filtered("--skip-worktree", available=False)
 
-    def _mark(self, option: str, *, available: bool) -> None:
-        """Set an index flag on the filtered files that are available, or on the others."""
+    def _flag_filtered(self, option: str, *, available: bool) -> None:
+        """Run `git update-index <option>` on either the available or the unavailable filtered files."""
+        if not self._clones:
+            return
         by_repository: dict[str, list[str]] = {}
-        for path in (path for path, content in self._filtered.items() if isinstance(content, bytes) == available):
-            parents = (clone.path for clone in self._clones if path.startswith(f"{clone.path}/"))
-            submodule = max(parents, key=len, default="")
-            by_repository.setdefault(submodule, []).append(path[len(submodule) :].lstrip("/"))
-        for submodule, paths in by_repository.items() if self._clones else ():
+        for path, content in self._filtered.items():
+            if isinstance(content, bytes) == available:
+                parents = (clone.path for clone in self._clones if path.startswith(f"{clone.path}/"))
+                submodule = max(parents, key=len, default="")
+                by_repository.setdefault(submodule, []).append(path[len(submodule) :].lstrip("/"))
+        for submodule, paths in by_repository.items():
             listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
-            self._checked(submodule, "update-index", option, "-z", "--stdin", stdin=listed)
+            self._checked_git(submodule, "update-index", option, "-z", "--stdin", stdin=listed)
 
     def _git_dir_of(self, submodule: str) -> Path:
         return self._git_dir / "modules" / submodule / ".git" if submodule else self._git_dir
 
-    def _checked(self, submodule: str, *arguments: str, stdin: bytes = b"") -> None:
+    def _checked_git(self, submodule: str, *arguments: str, stdin: bytes = b"") -> None:
+        """Run Git in a submodule, or in the top-level repository if `submodule` is empty. Raises NYL-GIT-FAILED."""
         # On a case-insensitive file system, a committed symlink can take the place of a submodule.
         if (self._tree / submodule).resolve() != self._tree.resolve() / submodule:
             raise OSError(f"the path of submodule {submodule} contains a symlink")
@@ -346,34 +382,36 @@ class CheckoutSlot:
                 "correct the path, or commit the missing file or directory",
             )
 
-    def _finish(self) -> None:
-        """Complete the files that Git checked out."""
+    def _complete_checkout(self) -> None:
         self._write_filtered()
-        self._renew_metadata()
+        self._renew_dot_git_directories()
         self._finished_ns = next_file_time(self._git_dir / "clock")
 
-    def _renew_metadata(self) -> None:
-        """Have the `.git` directories written again, with the current index."""
-        self._metadata = {}
-        is_whole = self._target is not None and self._target[1] is None
-        for clone in self._clones if is_whole else ():
+    def _renew_dot_git_directories(self) -> None:
+        """Make the end of this reset write the `.git` directories again, with a copy of the current index."""
+        self._dot_git_directories = {}
+        if self._target is None or self._target.paths is not None:
+            return
+        for clone in self._clones:
             path = posixpath.join(clone.path, ".git")
-            self._metadata[path] = GitDirectory(self._tree / path, clone, self._git_dir_of(clone.path) / "index")
+            index = self._git_dir_of(clone.path) / "index"
+            self._dot_git_directories[path] = GitDirectory(self._tree / path, clone, index)
 
     @cached_property
     def _can_watch(self) -> bool:
         return can_watch(self._git_dir)
 
-    def _watch_tree(self, baseline: Mapping[str, Stamp]) -> None:
-        paths = ["", *(f"{path}/" if stamp.is_folder else path for path, stamp in baseline.items())]
+    def _watch_tree(self, pristine: Mapping[str, Stamp]) -> None:
+        paths = ["", *(f"{path}/" if stamp.is_folder else path for path, stamp in pristine.items())]
         is_complete = len(paths) <= spare_watches()
-        watched = paths if is_complete else ["", *(f"{path}/" for path, stamp in baseline.items() if stamp.is_folder)]
-        self._watch = start_watch(self._tree, watched, is_complete=is_complete)
+        if not is_complete:
+            paths = ["", *(f"{path}/" for path, stamp in pristine.items() if stamp.is_folder)]
+        self._change_watch = start_watch(self._tree, paths, is_complete=is_complete)
 
-    def _end_watch(self) -> None:
-        if self._watch is not None:
-            self._watch.close()
-            self._watch = None
+    def _end_watches(self) -> None:
+        if self._change_watch is not None:
+            self._change_watch.close()
+            self._change_watch = None
         self._end_read_watch()
 
     def _end_read_watch(self) -> None:

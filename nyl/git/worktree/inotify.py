@@ -17,12 +17,12 @@ _OPEN = 0x20
 _MOVED = 0x40 | 0x80
 _CREATE = 0x100
 _DELETE = 0x200
-_SELF = 0x400 | 0x800
+_SELF_DELETED_OR_MOVED = 0x400 | 0x800
 # CLOSE_WRITE also detects writes through a memory map.
-_CHANGES = _MODIFY | _ATTRIB | _CLOSE_WRITE | _MOVED | _CREATE | _DELETE | _SELF
+_CHANGES = _MODIFY | _ATTRIB | _CLOSE_WRITE | _MOVED | _CREATE | _DELETE | _SELF_DELETED_OR_MOVED
 _DONT_FOLLOW = 0x2000000
 _IS_DIRECTORY = 0x40000000
-_BUFFER = 1 << 16
+_BUFFER_BYTES = 1 << 16
 _EVENT = struct.Struct("iIII")
 """The watch descriptor, mask, cookie and name length of an inotify event."""
 _WATCH_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
@@ -40,8 +40,8 @@ class Watch:
     def __init__(self, handle: int, is_complete: bool = False) -> None:
         self._handle = handle
         self._is_complete = is_complete
-        self._paths = zlib.compress(b"")
-        """The watched paths in the order of their descriptors, which start at 1. Each follows a NUL."""
+        self._compressed_paths = zlib.compress(b"")
+        """The watched paths, each after a NUL. inotify numbers them from 1, and calls that number a descriptor."""
         _watch_counts[handle] = 0
 
     def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB, folder_events: int = _CHANGES) -> bool:
@@ -51,9 +51,12 @@ class Watch:
         for path in paths:
             _watch_counts[self._handle] += 1
             mask = folder_events if _is_folder(path) else file_events | _DONT_FOLLOW
-            if add_watch(self._handle, prefix + os.fsencode(path), mask) != _watch_counts[self._handle]:
+            descriptor = add_watch(self._handle, prefix + os.fsencode(path), mask)
+            if descriptor != _watch_counts[self._handle]:
                 return False
-        self._paths = zlib.compress(zlib.decompress(self._paths) + os.fsencode("\0" + "\0".join(paths)), level=1)
+        self._compressed_paths = zlib.compress(
+            zlib.decompress(self._compressed_paths) + os.fsencode("\0" + "\0".join(paths)), level=1
+        )
         return True
 
     def changes(self) -> dict[str, bool] | None:
@@ -66,7 +69,7 @@ class Watch:
             return {}
         if not self._is_complete or any(descriptor < 0 for descriptor, _, _ in events):
             return None
-        watched = self._watched()
+        watched = self._paths_by_descriptor()
         changed = {watched[descriptor] + name for descriptor, _, name in events}
         known = set(watched)
         if any(_is_folder(path) or f"{path}/" in known for path in changed):
@@ -75,7 +78,7 @@ class Watch:
 
     def opened(self) -> set[Path]:
         """Consume the events of a watch from `watch_opens`, and return the files that were opened."""
-        watched = self._watched()
+        watched = self._paths_by_descriptor()
         return {Path(watched[descriptor]) for descriptor, mask, _ in self._events() if mask & _OPEN}
 
     def read_files(self) -> set[str]:
@@ -88,13 +91,13 @@ class Watch:
             for descriptor, mask, name in self._events()
             if mask & _CLOSE_NOWRITE and not mask & _IS_DIRECTORY
         }
-        watched = self._watched()
+        watched = self._paths_by_descriptor()
         return {watched[descriptor] + name for descriptor, name in reads}
 
     def is_quiet(self) -> bool:
         """Check that no change events are pending."""
         try:
-            return not os.read(self._handle, _BUFFER)
+            return not os.read(self._handle, _BUFFER_BYTES)
         except BlockingIOError:
             return True
 
@@ -108,13 +111,13 @@ class Watch:
         del _watch_counts[self._handle]
         os.close(self._handle)
 
-    def _watched(self) -> list[str]:
-        return os.fsdecode(zlib.decompress(self._paths)).split("\0")
+    def _paths_by_descriptor(self) -> list[str]:
+        return os.fsdecode(zlib.decompress(self._compressed_paths)).split("\0")
 
     def _events(self) -> Iterator[tuple[int, int, str]]:
         """Yield the watch descriptor, mask and name of each pending event. An overflow has the descriptor -1."""
         with suppress(BlockingIOError):
-            while data := os.read(self._handle, _BUFFER):
+            while data := os.read(self._handle, _BUFFER_BYTES):
                 end = 0
                 while end < len(data):
                     descriptor, mask, _, length = _EVENT.unpack_from(data, end)
