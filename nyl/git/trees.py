@@ -1,4 +1,11 @@
-"""List the files of Git trees compactly, and detect Git LFS pointers among them."""
+"""List the files of Git trees compactly, and detect Git LFS pointers among them.
+
+`list_tree` reads a tree into one byte string, which has a record for each file and is sorted by path:
+
+    100644 <object ID> TAB app/main.tf NUL
+
+`TreeListing` wraps those records as a mapping, and decodes only the ones that a caller looks up.
+"""
 
 import re
 from bisect import bisect_left
@@ -12,6 +19,7 @@ _DIRECTORY_MODE = b"40000"
 _SUBMODULE_MODE = b"160000 "
 _LINK_MODES = (b"120000 ", _SUBMODULE_MODE)
 _GLOB_SYNTAX = re.compile(r"\[.*\]|[*?[\\]", re.DOTALL)
+"""Splits a pattern into its literal parts: `app/*/v[12].tf` has `app/`, `/v` and `.tf`."""
 
 _LFS_POINTER_START = b"version https://git-lfs.github.com/spec/"
 
@@ -47,13 +55,17 @@ class TreeEntry:
 class TreeListing(Mapping[str, TreeEntry]):
     """A tree's files by path, in Git's order.
 
-    Entries are decoded on demand from sorted `<mode> <oid> TAB <path> NUL` records, so 50,000 files take about 5 MB.
-    Names that are not UTF-8 use surrogate escapes, like `os.fsdecode`.
+    `listing` is the result of `list_tree`, in which 50,000 files take about 5 MB. If it lists only a subdirectory,
+    `folder` is that directory's path, which is prepended to each name. Names that are not UTF-8 use surrogate escapes,
+    like `os.fsdecode`.
+
+    In this class, a *position* is a record's number, and an *offset* is the index of a byte in `listing`.
     """
 
     def __init__(self, listing: bytes, folder: str = "") -> None:
         self._listing = listing
         self._prefix = f"{folder}/" if folder else ""
+        # Modes and object IDs have fixed lengths, so the tab is in the same column of every record.
         self._tab_column = listing.find(b"\t")
         self._offsets = [0, *(match.end() for match in _RECORD_END.finditer(listing))]
         self._offsets.pop()  # No record follows the last NUL.
@@ -120,7 +132,7 @@ class TreeListing(Mapping[str, TreeEntry]):
             yield path, self._entry(self._offsets[position])
 
     def walk(self, folder: str, prunes: Callable[[str], bool]) -> Iterator[str]:
-        """Yield the paths under a directory, relative to it. A pruned directory is yielded in place of its files."""
+        """Yield the paths under `folder`, relative to it. If `prunes(directory)` is true, yield it, not its files."""
         prefix = f"{folder}/" if folder else ""
 
         def visit(directory: str, position: int) -> Iterator[str]:
@@ -161,9 +173,9 @@ class TreeListing(Mapping[str, TreeEntry]):
         return self._globs[pattern]
 
     def _glob_candidates(self, pattern: str) -> Iterator[str]:
-        """Yield the paths that have the pattern's prefix and contain the rarest of its other literal parts.
+        """Yield the paths that may match, with a byte search that is far cheaper than matching every path.
 
-        Searching the undecoded records for that part is far cheaper than matching every path.
+        For `app/**/prod/*.tf`, they start with `app/` and contain `prod/` or `.tf`, whichever is rarer.
         """
         prefix, *literals = _GLOB_SYNTAX.split(pattern)
         if self._prefix:  # The records have only the ends of the paths.
@@ -171,11 +183,13 @@ class TreeListing(Mapping[str, TreeEntry]):
             return
         first = self._first_position(prefix)
         wanted = prefix.encode(errors="surrogateescape")
+        # The key is False for the records that have the prefix, and True for all that follow them.
         after_last = bisect_left(self._offsets, True, first, key=lambda at: not self._name(at).startswith(wanted))
         if first == after_last:
             return
         offset = self._offsets[first]
         end = self._listing.index(b"\0", self._offsets[after_last - 1])
+        # A path need not contain the slash of `**/`, which also matches zero directories, or any trailing spaces.
         parts = {literal.lstrip("/").rstrip().encode(errors="surrogateescape") for literal in literals} - {b""}
         if not parts:
             parts = {b"\t"}  # Every record has a tab, so all are candidates.
@@ -222,7 +236,11 @@ class TreeListing(Mapping[str, TreeEntry]):
 
 
 def list_tree(tree: str, read_many: Callable[[Iterable[str]], Mapping[str, bytes]], oid_size: int) -> bytes:
-    """Build a TreeListing's records, reading one directory level per batch. `oid_size` is in bytes."""
+    """Return the records of a `TreeListing` for the tree with the object ID `tree`.
+
+    `read_many` returns the contents of objects by ID, and is called once per directory level. `oid_size` is in bytes.
+    """
+    # A tree object is a sequence of `<mode> SP <name> NUL <binary object ID>`.
     entry = re.compile(rb"([0-7]+) ([^\0]+)\0(.{%d})" % oid_size, re.DOTALL)
     tree_objects: dict[str, bytes] = {}
     level = {tree}
@@ -243,7 +261,7 @@ def paths_under(files: Collection[str], paths: Iterable[str]) -> list[str]:
 
 
 def is_pointer(content: bytes) -> bool:
-    """Check whether the content starts like an LFS pointer."""
+    """Check whether the content starts like a Git LFS pointer."""
     return content.startswith(_LFS_POINTER_START)
 
 

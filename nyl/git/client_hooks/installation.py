@@ -1,4 +1,14 @@
-"""Install, uninstall and inspect the pre-push hook in a repository's hooks directory."""
+"""Install, uninstall and inspect the pre-push hook: `nyl hooks` calls `install`, `uninstall` and `status`.
+
+Git runs only one pre-push hook, so nyl *chains* an existing one: it renames that hook and runs it before its own check.
+In a repository that uses Git LFS and the pre-commit framework, each of these files runs the next:
+
+    pre-push               pre-commit's script
+    pre-push.legacy        nyl's hook, which is `pre-push` itself in a repository without pre-commit
+    pre-push.before-nyl    the hook of Git LFS
+
+Husky and lefthook would overwrite nyl's hook. For them, `install` fails and explains how to call nyl instead.
+"""
 
 import os
 import re
@@ -22,7 +32,7 @@ _LINE = f'nyl hooks {_HOOK} "$@"'
 """The command that calls nyl from a third-party hook."""
 
 _LEFTHOOK_SCRIPTS = f".lefthook/{_HOOK}"
-"""lefthook always runs scripts, but skips commands if the current branch has no changed files."""
+"""nyl needs a lefthook script, because lefthook skips its `commands` if the current branch has no changed files."""
 
 _ENABLE_HOOKS_FIX = (
     "unset core.hooksPath, or set it for this repository: "
@@ -31,8 +41,9 @@ _ENABLE_HOOKS_FIX = (
 """The path is absolute because `.git/hooks` does not exist in a linked working tree, where `.git` is a file."""
 
 _TEMPLATE = Path(__file__).with_name(_HOOK)
+"""The hook's shell script. Its lines `python=''` and `package=''` take the paths to Python and nyl on this machine."""
 _PATHS_FILE = "nyl-hook-paths"
-"""The file in the Git directory from which a hook in the working tree reads the paths to Python and nyl."""
+"""A hook in the working tree may be committed, so it reads those paths from this file in the Git directory."""
 
 _EMPTY_PYTHON_PATH = b"\npython=''\n"
 _NYL_MARK = b"# nyl pre-push hook"
@@ -53,12 +64,13 @@ _MAY_READ_OWN_NAME = re.compile(
 
 
 class HookPlace(Struct, frozen=True):
-    """A hooks directory. `own_lines` is the user-editable script if a hook manager generates the directory."""
+    """A hooks directory, and the hook managers that use it."""
 
     folder: Path
     is_shared: bool
     """Whether the directory is outside the repository, so other repositories may use it."""
     own_lines: Path | None = None
+    """If Husky manages the directory, the script for the user's own commands, such as `.husky/pre-push`."""
     lefthook_files: tuple[Path, ...] = ()
     """The configuration files of lefthook, which replaces hooks that it did not write."""
 
@@ -90,29 +102,33 @@ class HookState(StrEnum):
 
 
 class HookStatus(Struct, frozen=True):
-    """The installed hooks. `before` runs ahead of nyl's hook; `misplaced` is a copy that Git does not run."""
+    """The state of a repository's pre-push hook."""
 
     hook: Path
     state: HookState
     before: Path | None = None
+    """The chained hook."""
     misplaced: Path | None = None
+    """A copy of nyl's hook in `.git/hooks`, which Git ignores because core.hooksPath is set."""
     may_have_lost_hook: bool = False
-    """Whether `install` found that pre-commit had moved nyl's hook over the one that it chained, if there was one."""
+    """Whether a repeated `pre-commit install` may have overwritten another tool's hook in `pre-push.legacy`."""
 
 
 def install(repository: Repository, *, shared: bool) -> HookStatus:
-    """Install the hook, chaining any existing hook before it. Idempotent.
+    """Install the hook, and chain any existing one. It is safe to call this again.
 
-    pre-commit's script stays in place and calls nyl's hook, because `pre-commit install` would take that place back.
+    pre-commit's script is not chained, because the next `pre-commit install` would write it to `pre-push` again.
 
-    Raises NYL-HOOK-REFUSED if the hook would be overwritten, if other repositories use the directory and `shared` is
-    false, or if the existing hook cannot be moved safely. None of these is an error if that hook already calls nyl.
+    Raises NYL-HOOK-REFUSED if a hook manager would overwrite the hook, if other repositories use the directory and
+    `shared` is false, or if the existing hook cannot be renamed safely. If the existing hook already calls nyl, these
+    cases leave it unchanged instead.
     """
     place = _hook_place(repository)
     current = status(repository)
     is_tracked = _is_tracked(repository, place.hook)
     is_committed = is_tracked and (current.before is None or _is_tracked(repository, current.before))
     if is_committed and current.state is HookState.INSTALLED:
+        # A committed hook needs only this clone's paths, unless an earlier release wrote local paths into the script.
         _write_paths_file(repository)
         if _EMPTY_PYTHON_PATH not in _content(place.hook):
             _write_hook(place.hook, _TEMPLATE.read_bytes())
@@ -130,6 +146,7 @@ def install(repository: Repository, *, shared: bool) -> HookStatus:
 def _write_and_chain(repository: Repository, place: HookPlace) -> HookStatus:
     place.folder.mkdir(parents=True, exist_ok=True)
     had_duplicate = _remove_duplicate_pre_commit(place)
+    # Earlier releases chained pre-commit's script. Move it back to `pre-push`.
     if _is_nyl_hook(place.hook) and _is_pre_commit(place.before):
         place.before.replace(place.hook)
     target = _nyl_hook_path(place)
@@ -188,8 +205,8 @@ def _nyl_hook_path(place: HookPlace) -> Path:
 
 
 def _chain(hook: Path, before: Path) -> None:
-    """Move a hook to where nyl's hook calls it. Raises NYL-HOOK-REFUSED if that would overwrite a different one."""
-    # `git lfs install --force` writes the hook again that nyl has already chained.
+    """Rename `hook` to `before`. Raises NYL-HOOK-REFUSED if that would overwrite a different hook."""
+    # `git lfs install --force` writes a second copy of the hook that nyl has already chained.
     is_copy = not hook.is_symlink() and os.access(hook, os.X_OK) and _content(hook) == _content(before)
     if _exists(before) and not is_copy:
         raise _refused(
@@ -200,9 +217,10 @@ def _chain(hook: Path, before: Path) -> None:
 
 
 def _remove_duplicate_pre_commit(place: HookPlace) -> bool:
-    """Delete the script that an earlier release moved, if pre-commit has generated it again. Return whether it had.
+    """Delete pre-commit's script from `pre-push.before-nyl` if it is also in `pre-push`. Return whether it was.
 
-    pre-commit would call itself through that script, and reject every push.
+    This happens if an earlier release chained the script, and `pre-commit install` ran again. pre-commit would then
+    call itself through nyl's hook, and reject every push.
     """
     is_duplicate = _is_pre_commit(place.hook) and _is_pre_commit(place.before)
     if is_duplicate:
@@ -243,6 +261,7 @@ def _husky_script(folder: Path) -> Path | None:
 
 
 def _lefthook_files(root: Path | None) -> tuple[Path, ...]:
+    """Return the existing configuration files, such as `lefthook.yml` or `.config/lefthook-local.toml`."""
     names = product(("", ".", ".config/"), ("lefthook.", "lefthook-local."), ("yml", "yaml", "toml", "json", "jsonc"))
     return tuple(file for parts in names if root and (file := root / "".join(parts)).is_file())
 

@@ -1,7 +1,8 @@
-"""Ref stores that work without a network.
+"""Ref stores that work without a network. They have the same methods for pushes and fetches as `Remote`.
 
-They keep refs in the local repository, layer local updates over the last known state of a remote, or give an offline
-view of a remote's branches and tags.
+* `EmbeddedRemote` keeps nyl's state in the project's own repository, if the project has no remote.
+* `LocalCopy` keeps the state that a command with `--local` writes, on top of the remote's last known state.
+* `Offline` looks up a remote's branches and tags for `--local`, among the refs that the clone already has.
 """
 
 import os
@@ -74,6 +75,7 @@ class EmbeddedRemote:
 
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the matching refs."""
+        # Git lists whole directories of refs, so `refs/tags/v*` is looked up under `refs/tags` and then filtered.
         prefixes = [
             pattern.partition("*")[0].rpartition("/")[0] if "*" in pattern else pattern
             for pattern in patterns
@@ -108,10 +110,14 @@ class EmbeddedRemote:
 
 
 class LocalCopy(EmbeddedRemote):
-    """Stores refs locally and never contacts the remote.
+    """A local copy of an environment's state, which follows the remote until it has unpublished commits.
 
-    The `followed` refs form a group. While none has unpublished commits, they are reported at their last known remote
-    positions. The local refs are not updated until the next push.
+    `original` is the remote's name in messages. `followed` are the state's refs, and `seen` returns the commits that
+    they last had on the remote. The remote is never contacted.
+
+    Suppose that a local ref is at commit A, and the remote was last seen at its descendant B. `list` then reports B,
+    although the ref stays at A until the next `push`. If any followed ref has a commit that the remote lacks, `list`
+    reports the local commits of all of them.
     """
 
     def __init__(
@@ -130,11 +136,11 @@ class LocalCopy(EmbeddedRemote):
         return f"{super().description} (the local copy of {self._original})"
 
     def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
-        """Apply the updates atomically, comparing expectations with the reported positions."""
+        """Apply the updates atomically. An update may expect the commit that `list` reported for its ref."""
         return super().push([self._expect_actual(update) for update in updates], go_on)
 
     def list(self, *patterns: str) -> dict[str, str]:
-        """Return the matching refs at their reported positions."""
+        """Return the matching refs, with the remote's commits for the followed ones while nothing is unpublished."""
         refs = super().list(*patterns)
         followed = {ref: refs.get(ref) for ref in self._followed if any(matches(ref, pattern) for pattern in patterns)}
         reported = self._reported_commits(followed)
@@ -161,7 +167,12 @@ class LocalCopy(EmbeddedRemote):
 
 
 class Offline(EmbeddedRemote):
-    """Prefers local refs to previously fetched ones. A mirror's local refs serve other purposes and are ignored."""
+    """An offline view of the refs of the remote `original`.
+
+    For `refs/heads/main`, it prefers the local branch, then `refs/remotes/origin/main`, and then a copy that nyl
+    fetched under `refs/nyl-fetched`. A mirror, which is nyl's bare clone of another repository, has no branches of the
+    user, so its local refs are ignored.
+    """
 
     def __init__(self, original: Remote, *, is_mirror: bool) -> None:
         super().__init__(original.repository)
@@ -200,6 +211,7 @@ class Offline(EmbeddedRemote):
         for ref, commit in list_refs(self.repository, *filter(None, (f"{FETCHED}/", tracking))).items():
             if ref.startswith(FETCHED):
                 _namespace, _, name = ref.removeprefix(f"{FETCHED}/").partition("/")
+                # Several fetches may have a copy. `kept_ref` is the one from a fetch of only this ref.
                 if name not in fetched or ref == self._original.kept_ref(name):
                     fetched[name] = commit
             elif ref != f"{tracking}HEAD":

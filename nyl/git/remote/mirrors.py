@@ -1,7 +1,10 @@
-"""Bare mirrors of repositories other than the project's, managed through GitPython.
+"""Bare mirrors of repositories other than the project's, such as a submodule or a separate repository for state.
 
-This uses GitPython's command API. Its `Repo` class reads a hook's GIT_* variables from the process, and `Remote.fetch`
-depends on FETCH_HEAD, which concurrent fetches overwrite.
+`mirror` creates one in the cache, and returns a `Remote` that fetches into it. Commands with `--local` use
+`offline_mirror` to read what was fetched earlier, and `persistent_mirror` to store work that is not yet pushed.
+
+Mirrors are managed through GitPython's command API. Its `Repo` class is unsuitable because it reads the GIT_* variables
+that Git sets for a hook, and its `Remote.fetch` depends on FETCH_HEAD, which concurrent fetches overwrite.
 """
 
 import base64
@@ -33,6 +36,7 @@ TOKEN_SECRET = "NYL_ACTION_GIT_TOKEN_SECRET"
 _SHA256_DIGITS = 64
 
 _BASIC_HEADER = re.compile(r"(?ai)authorization: basic ((?:[a-z\d+/]{4})*(?:[a-z\d+/]{2}[a-z\d+/=]=)?)")
+"""Matches `AUTHORIZATION: basic <base64 of user:token>`."""
 _TOKEN = "NYL_GIT_TOKEN"
 _TOKEN_HELPER = f'!f() {{ [ "$1" != get ] || printf "username=x-access-token\\npassword=%s\\n" "${_TOKEN}"; }}; f'
 """A credential helper that reads the token from the environment, which keeps it out of arguments and files."""
@@ -54,6 +58,7 @@ def mirror(project: Repository, cache: Path, url: str, timeout: float = DEFAULT_
             object_format = _format_if_exists(git_dir)  # Another process may have created the mirror first.
             if object_format is None:
                 object_format = _remote_format(project, location, timeout)
+                # A partly deleted cache can leave the mirror's directory behind, without its HEAD.
                 shutil.rmtree(_cache_path(cache, location), ignore_errors=True)
                 _create(project, location, git_dir, object_format)
     return _Mirror(_open(project, location, git_dir, object_format).with_gitpython(), location, timeout)
@@ -92,6 +97,8 @@ def is_dependabot_run(environ: Mapping[str, str]) -> bool:
 
 
 class _Mirror(Remote):
+    """A remote that fetches through GitPython. Unlike the user's clone, a mirror may always omit history."""
+
     @property
     def may_be_shallow(self) -> bool:
         return True
@@ -108,7 +115,7 @@ def _create(project: Repository, url: str, git_dir: Path, object_format: str, co
     staging = Path(tempfile.mkdtemp(prefix=f"{git_dir.name}.", dir=git_dir.parent))
     try:
         git = _gitpython(_open(project, url, staging, object_format).with_gitpython().checked)
-        # The user's template and ref format must not apply: stale lock removal relies on the files backend.
+        # Ignore the user's template and ref format. nyl can remove a killed fetch's locks only if refs are files.
         git(c="init.defaultRefFormat=files").init(
             bare=True, template="", object_format=object_format, initial_branch="none"
         )
@@ -163,11 +170,11 @@ def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
 
 def _token_helper_settings(project: Repository, server: str) -> list[tuple[str, str]]:
     """Return the settings with which Git uses NYL_GIT_TOKEN for a server."""
-    # The empty value disables general helpers, which would store the token on the runner. A helper for one owner or
-    # repository is added again, so that it takes precedence.
     helper = f"credential.{server}.helper"
     narrower = re.compile(rf"credential\.{re.escape(server)}/.+\.helper")
     kept = [(setting.name, setting.value) for setting in project.settings.settings if narrower.fullmatch(setting.name)]
+    # The empty value disables all helpers so far, which would store the token on the runner. Those that are specific to
+    # one owner or repository are added again, and take precedence over nyl's.
     return [(helper, ""), *kept, (helper, _TOKEN_HELPER)]
 
 
@@ -222,7 +229,7 @@ def _remote_format(project: Repository, url: str, timeout: float) -> str:
     shown = without_credentials(url)
     with tempfile.TemporaryDirectory() as empty:
         command = NetworkCommand(["ls-remote", "--", url], f"list the refs of {shown}", timeout)
-        # In the project's repository, Git would send all of the clone's headers.
+        # Run outside the project's repository, where Git would also send the headers that a mirror must not get.
         outside = _open(project, url, Path(empty), project.object_format)
         result = run_network_command(outside.with_gitpython(), command).result
         if not succeeded(result):
@@ -233,6 +240,7 @@ def _remote_format(project: Repository, url: str, timeout: float) -> str:
 
 
 def _token_fix(project: Repository, url: str) -> str | None:
+    """Return advice for a GitHub job that cannot access another repository over HTTP, or None in any other case."""
     if _other_repository_server(project, url) is None or not project.settings.rewrite(url).startswith("http"):
         return None
     environ = project.gateway.variables

@@ -1,4 +1,12 @@
-"""Run Git network commands with retries and progress messages. Only a stalled command times out."""
+"""Run Git's network commands, such as fetch and push, with retries and progress messages.
+
+A caller passes a `NetworkCommand` to `run_network_command`, and turns a failed result into an error with `unavailable`
+or `fetch_error`. A large download may take any time. Git is stopped in these cases:
+
+* The transfer makes no progress for the command's `timeout`.
+* nyl is cancelled, for example with Ctrl-C. A slow fetch then stops, but a push may use its whole `timeout`.
+* The repository has a `gateway.deadline`, which is set for fetches that nyl can do without. These are not retried.
+"""
 
 import shlex
 import tempfile
@@ -23,7 +31,7 @@ CANCELLED = -1001
 """The exit code reported for a fetch that was stopped because the command was cancelled."""
 
 _CANCEL_SECONDS = 5.0
-"""The age at which a cancellation stops a running fetch. A shorter one may be needed to record results."""
+"""A cancellation stops only a fetch that has run this long. nyl may need a quick one to record a run's results."""
 
 _ATTEMPTS = 3
 
@@ -32,19 +40,19 @@ _PROBE_BYTES = 64 * 1024
 
 
 class NetworkCommand(Struct, frozen=True):
-    """A Git network command. `doing` describes it, as in `push to <url>`; `settings` is extra configuration.
-
-    It may take any time, but fails after `timeout` seconds without progress. Once `go_on` returns False or nyl is
-    cancelled, `timeout` limits its total time too.
-    """
+    """The arguments and options of a Git network command."""
 
     command: Sequence[str]
     doing: str
+    """The action as it appears in messages, such as `push to <url>`."""
     timeout: float = DEFAULT_TIMEOUT
+    """The seconds allowed without progress. Once nyl is cancelled or `go_on` returns False, the total time allowed."""
     settings: Sequence[tuple[str, str]] = ()
+    """Additional Git configuration."""
     stdin: bytes = b""
     variables: Mapping[str, str] = {}
     go_on: Callable[[], bool] = always
+    """Returns whether the caller still wants the command to continue."""
     cwd: Path | None = None
     """The directory that a relative URL starts at, if it is not the repository's."""
 
@@ -64,7 +72,7 @@ def succeeded(result: GitResult) -> bool:
 def run_network_command(
     repository: Repository, step: NetworkCommand, is_final: Callable[[GitResult], bool] = succeeded
 ) -> NetworkResult:
-    """Run a command up to three times. `is_final` is checked again after each pause, as its result may change."""
+    """Run a command up to three times, until `is_final` accepts its result."""
     results: list[GitResult] = []
 
     def pause(seconds: float) -> None:
@@ -73,6 +81,7 @@ def run_network_command(
 
     limit = _ATTEMPTS if repository.gateway.deadline is None else 1
     for _ in attempts(pause, limit, NETWORK):
+        # Check the last result again, because the caller may have given up on a push during the pause.
         if results and is_final(results[-1]):
             break
         results.append(run_network_command_once(repository, step))
@@ -85,7 +94,8 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
     """Run a command without retries."""
     gateway = repository.gateway.with_config(step.settings)
     began = time.monotonic()
-    # A cancelled run still pushes its results, and fetches to confirm them.
+    # A cancelled run still pushes its results, and fetches to confirm them. A cancellation therefore spares pushes,
+    # and commands that start after it.
     is_cancellable = step.command[0] != "push" and not gateway.is_cancelled()
 
     def is_cancelled() -> bool:
@@ -99,6 +109,7 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
         return gateway.is_cancelled() or not step.go_on()
 
     with _trace_directory(repository) as directory:
+        # Git writes traces to the directory, in which the detector looks for progress.
         detector = StallDetector(Path(directory), step.timeout)
 
         def must_stop(stderr: bytes) -> bool:
@@ -113,7 +124,8 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
             watch=must_stop,
         )
         result = replace(result, stderr=without_progress(result.stderr), packets=detector.packets())
-    # Many callers only test the exit code. Local commands are not traced, because they can quote a filter's password.
+    # Log the error here, because many callers only test the exit code. This is done only for network commands, because
+    # the error of a local command can quote the password of a Git filter.
     if result.code != 0 and result.stderr:
         trace_error(f"git {step.command[0]} failed: {result.stderr}")
     if result.code == TIMED_OUT and is_cancelled():  # The gateway reports every stop by `watch` as a timeout.
@@ -135,7 +147,7 @@ def _trace_directory(repository: Repository) -> "tempfile.TemporaryDirectory[str
 def unavailable(url: str, result: GitResult, fix: str | None = None) -> NylError:
     """Return the error for an unreachable remote. `url` must not contain credentials."""
     if result.code == CANCELLED:
-        # A run saves its results after the first error, as in an outage. The second one sets the exit code.
+        # REMOTE_UNAVAILABLE makes a run save its results, as it does in an outage. RUN_CANCELLED sets the exit code.
         stopped = NylError(Code.REMOTE_UNAVAILABLE, f"The fetch from {url} did not finish.", "run the command again")
         return NylErrors([stopped, NylError(Code.RUN_CANCELLED, "The command was cancelled.", "run it again")])
     return NylError(

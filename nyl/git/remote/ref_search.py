@@ -1,6 +1,11 @@
-"""Search any number of a remote's refs for a commit, fetching as few of them as possible.
+"""Check that a commit is on one of a remote's refs, with as few fetches as possible.
 
-Refs can also be read as part of another fetch, which saves a round trip.
+An environment can restrict its source commits to protected refs, such as `main` and `refs/tags/v*`. Checking them must
+stay fast, even if a glob matches thousands of refs. This module has two tools for that:
+
+* `search_refs` looks for the commit in the likeliest refs first, and stops when it finds it.
+* `WatchingRemote` saves round trips. A caller that will need `main` adds it to `WatchedRefs.wanted`. The next fetch,
+  such as that of nyl's state, then also fetches this *watched* ref.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -21,27 +26,33 @@ _REFS_PER_FETCH = 4000
 """Keeps the server from preparing a response for so long that the fetch counts as stalled."""
 
 _RECENT_COMMITS = 4
-"""Usually reaches the deployed commit. Git has one depth per fetch, so every state ref gets as many commits."""
+"""The depth for `include_recent_history`. Git has one depth per fetch, so the state refs get as many commits."""
 
 
 class WatchedRefs(Struct):
-    """The refs to add to the next fetch, and the latest result for every fetched ref (None if it does not exist)."""
+    """The refs that one nyl command needs from the project's remote, and the results of its fetches so far."""
 
     wanted: set[str] = field(default_factory=set)
+    """The watched refs, which are added to the next fetch."""
     fetched: dict[str, str | None] = {}
+    """The latest tip of each fetched ref, or None if the remote does not have the ref."""
     fetched_with: dict[str, frozenset[str]] = {}
-    """The commits that were read before or together with each ref. The ref is at least as recent as they are."""
+    """For each ref, the commits that were read in the same fetch, and the `states` that were read before it.
+
+    A tip that was fetched before nyl's state may be older than the commit that the state records as deployed. A caller
+    therefore fetches the ref again unless the state's commit is in this set.
+    """
     listings: dict[tuple[str, ...], dict[str, str]] = {}
-    """The results of `list_once`, by patterns."""
+    """The results of `WatchingRemote.list_once`, by patterns."""
     confirms_sources: bool = False
-    """Whether the command checks its source commits again after reading the state, before it runs any unit."""
+    """Set by `nyl reconcile`, which checks its source commits again after reading the state, before it runs a unit."""
     depth: int = 1
     """The number of commits per ref that the next shallow fetch reads."""
     states: set[str] = field(default_factory=set)
-    """The state commits that the command has read so far, possibly from another repository."""
+    """The commits of nyl's state that the command has read so far, possibly from another repository."""
 
     def include_recent_history(self) -> None:
-        """Make the first fetch of a command that checks its sources bring their last few commits."""
+        """Add the last few commits of each ref to a reconcile's first fetch. They usually include the deployed one."""
         if self.confirms_sources and not self.fetched:
             self.depth = _RECENT_COMMITS
 
@@ -59,14 +70,18 @@ def search_refs(
 ) -> Reachability:
     """Check whether `commit` is reachable from the `fetched` refs or from a ref that matches a glob.
 
-    Only a negative result needs every matching ref. Raises NYL-REMOTE-UNAVAILABLE.
+    `fetched` has the tips of refs that the caller has already fetched, by name. `list_refs` queries the remote for the
+    refs that match patterns. The result has the answer and the candidate refs. Raises NYL-REMOTE-UNAVAILABLE.
     """
+    # The globs are not needed if the local history of a fetched ref has the commit.
     if not globs or is_ancestor(remote.repository, commit, fetched.values()):
         return Reachability(bool(search_history(remote, commit, fetched.values(), list(fetched))), fetched)
+    # Fetches support only one `*`, so request everything with a glob's prefix, and filter the result.
     prefixes = [glob.partition("*")[0] + "*" for glob in globs]
     listing = list_refs("HEAD", *prefixes)
     matched = _matching_globs(listing, globs)
     candidates = {**matched, **fetched}
+    # Before fetching any matched ref, try their tips, more history of the fetched refs, and tips that the clone has.
     if commit in matched.values() or search_history(remote, commit, fetched.values(), list(fetched)):
         return Reachability(True, candidates)
     local_tips = set(stored_parents(remote.repository, set(matched.values())))  # Its keys are the existing commits.
@@ -75,6 +90,7 @@ def search_refs(
     for tips in _likeliest_first(matched, default_tip=listing.get("HEAD")):
         is_reachable = _search_tips(remote, commit, tips, local_tips)
         if is_reachable is None:
+            # The remote rejects commit IDs, or a ref has moved since the listing. Fetch all the refs by name instead.
             current = _matching_globs(remote.fetch_depth(FULL_DEPTH, *prefixes), globs)
             return Reachability(is_ancestor(remote.repository, commit, current.values()), candidates)
         if is_reachable:
@@ -84,6 +100,7 @@ def search_refs(
 
 def _search_tips(remote: RefStore, commit: str, tips: set[str], local_tips: set[str]) -> bool | None:
     """Check whether `commit` is reachable from `tips`, or return None if they cannot be fetched by ID."""
+    # In a shallow clone, `search_history` fetches the tips itself, without their files.
     if not remote.repository.is_shallow and not remote.fetch_commits(sorted(tips - local_tips), 1):
         return None
     return search_history(remote, commit, tips, ())
@@ -101,7 +118,10 @@ class WatchingRemote(Remote):
         return self.fetch_tips((), patterns)
 
     def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
-        """Return the refs that match the patterns, as `Remote.fetch_tips` returns them."""
+        """Fetch the `tips` patterns without history, and the `complete` patterns, such as state refs, with it.
+
+        The watched refs are fetched too, and recorded in `WatchedRefs`. They are returned only if a pattern matches.
+        """
         watched = self._watched
         added = self._refs_to_add(tips, complete)
         requested = (*tips, *added, *complete)
@@ -110,6 +130,8 @@ class WatchingRemote(Remote):
             refs = self._fetch_tips((*tips, *added), complete, watched.depth)
             watched.depth = 1
         else:
+            # Refs that were fetched before need no `--depth`. It would also cut the history of the state refs, which
+            # takes a second round trip to repair.
             refs = super().fetch_tips(tips=(), complete=requested)
         moved = {ref: refs[ref] for ref in watched.wanted & refs.keys() if refs[ref] != watched.fetched.get(ref)}
         watched.fetched.update({ref: refs.get(ref) for ref in requested})
@@ -126,8 +148,10 @@ class WatchingRemote(Remote):
 
     def _refs_to_add(self, tips: Sequence[str], complete: Sequence[str]) -> list[str]:
         watched = self._watched
+        # Every read of nyl's state fetches all watched refs again, so that they can be compared with that state.
         if complete or self._has_unfetched(tips):
             return sorted(watched.wanted.difference(tips, complete))
+        # The caller only updates refs that it has fetched before, so add only the watched refs that are still missing.
         return sorted(watched.wanted.difference(watched.fetched, tips, complete))
 
     def _has_unfetched(self, refs: Sequence[str]) -> bool:
@@ -137,6 +161,7 @@ class WatchingRemote(Remote):
         """Fetch the commits between new tips and their remote-tracking branches. A gap would break `git pull`."""
         tracking_refs = {}
         for ref in tips:
+            # The default branch is tracked as `refs/remotes/<remote>/HEAD`.
             if name := self.tracking_ref("refs/heads/HEAD" if ref == "HEAD" else ref):
                 tracking_refs[ref] = name
         tracked = list_refs(self.repository, *tracking_refs.values()) if tracking_refs else {}
@@ -153,6 +178,7 @@ def _likeliest_first(refs: Mapping[str, str], default_tip: str | None) -> Iterat
     """Yield the tips in groups: the default branch, the highest-numbered pull requests or versions, and the rest."""
     if default_tip is not None and default_tip in refs.values():
         yield {default_tip}
+    # Comparing lengths first puts `v10` ahead of `v9`.
     latest = sorted(refs, key=lambda ref: (len(ref), ref), reverse=True)
     tips = list(dict.fromkeys(refs[ref] for ref in latest if refs[ref] != default_tip))
     yield set(tips[:_LATEST_REF_COUNT])

@@ -1,6 +1,11 @@
-"""Atomic compare-and-swap pushes, and fetches into a private ref namespace.
+"""Push to and fetch from a remote repository, without changing the user's branches or remote-tracking refs.
 
-A permanent push failure is explained from Git's output. The explanation is used for messages, never for decisions.
+`Remote.push` updates several refs atomically, and only if each still has its expected value. If the remote rejects the
+push, `explain_push_failure` looks for the cause in Git's output. The cause is used for messages, never for decisions.
+
+A fetch writes to a private *namespace*: `fetch("refs/heads/main")` writes `refs/nyl-fetched/<digest>/refs/heads/main`,
+where the digest identifies the URL and the patterns. A fetch with a depth also moves a shallow clone's *boundary*: the
+commits in `.git/shallow`, whose parents Git treats as absent.
 """
 
 import hashlib
@@ -55,12 +60,13 @@ _PORCELAIN_FLAGS = {
 """The meaning of the first character in a line of `git push --porcelain`."""
 _DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
 _ALIAS = "nyl-remote"
+"""The remote that nyl passes to Git in place of a configured one such as `origin`. See `_alias_settings`."""
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
 
-# Porcelain summaries for a connection lost before the status report, and for an update that Git
-# rejected locally because of the remote's advertised refs.
 _UNREPORTED = b"\t[remote failure]"
+"""A push's summary for a ref if the connection was lost before the remote reported the result."""
 _UNSENT = "[rejected]"
+"""A push's summary for a ref that Git did not send, because the remote advertised an unexpected value for it."""
 _DATE_HEADER = re.compile(r"<= Recv header: date: (.+)", re.IGNORECASE)
 _PEELED = "^{}"
 """The suffix of `ls-remote` entries for the targets of annotated tags."""
@@ -94,6 +100,7 @@ class Remote:
         self._timeout = timeout
         self._settings: tuple[tuple[str, str], ...] = ()
         self._name: str | None = None
+        # `_address` is the remote's name or URL on Git's command line.
         if configured is None:
             self._url = check_url(url_or_name)
             self._address = url_or_name
@@ -119,7 +126,7 @@ class Remote:
         return self._repository.is_shallow
 
     def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
-        """Push atomically if every ref has its expected value. Rejections are not retried."""
+        """Push atomically if every ref has its expected value. Without a response, retry while `go_on` returns True."""
         command = ["push", "--porcelain", "--progress", "--atomic", "--no-verify", "--no-signed", "--no-follow-tags"]
         # An explicit expected value makes each update a compare-and-swap. An empty one requires an absent ref.
         command += [f"--force-with-lease={update.ref}:{update.expected or ''}" for update in updates]
@@ -168,8 +175,10 @@ class Remote:
             options = self._depth_options(depth) if can_limit_depth else ()
             old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
+            # The depth applies to the `complete` refs too. If a tip is new on the boundary, its history was cut off.
             truncated = (boundary(self._repository) - old_boundary).intersection(matching(refs, complete).values())
             if truncated:
+                # Fetch again without a depth. Delete those refs first, or Git would skip the commits that they reach.
                 deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in truncated)
                 self._repository.checked("update-ref", "--stdin", stdin=os.fsencode(deletions))
                 remove_from_boundary(self._repository, truncated)
@@ -195,7 +204,7 @@ class Remote:
             yield namespace
 
     def kept_ref(self, pattern: str) -> str:
-        """Return the local ref written by a fetch of exactly this pattern."""
+        """Return the private ref in which `fetch(pattern)` keeps its result, so that it can be read offline."""
         return f"{FETCHED}/{self._digest((pattern,))}/{pattern}"
 
     def tracking_ref(self, ref: str) -> str | None:
@@ -224,7 +233,10 @@ class Remote:
             return outcome
 
     def request_graph(self, oids: Collection[str], depth: int) -> CommitFetch:
-        """Like `request_commits`, but fetch no files, and add the commits only to the clone's `CommitGraph`."""
+        """Like `request_commits`, but only record the commits' ancestry in the clone's `CommitGraph`.
+
+        The commits are fetched into a temporary repository, without their files if the server allows that.
+        """
         repository = self._repository
         command = ("fetch", *FETCH_OPTIONS, f"--depth={depth}", "--stdin")
         with_files = replace(
@@ -296,7 +308,8 @@ class Remote:
         return result.stdout
 
     def _fetch_into(self, namespace: str, patterns: Sequence[str], options: Sequence[str]) -> dict[str, str]:
-        # With a glob, a missing ref is pruned instead of causing an error.
+        # Git fails if a ref that is requested by name does not exist. With `refs/heads/main*`, it prunes the local copy
+        # instead. Callers filter out additional matches, such as `main-old`.
         globs = dict.fromkeys(pattern if "*" in pattern else f"{pattern}*" for pattern in patterns)
         refspecs = [f"+{glob}:{namespace}/{glob}" for glob in globs]
         with preserving_history(self._repository):
@@ -316,6 +329,7 @@ class Remote:
         return list_refs(self._repository, namespace)
 
     def _run_fetch(self, *command: str) -> None:
+        """Run a fetch, and repeat it without `--depth` if that option may have made it fail."""
         without_depth = tuple(word for word in command if not word.startswith("--depth="))
 
         def failed_on_depth(result: GitResult) -> bool:
@@ -341,7 +355,8 @@ class Remote:
 def receive_pack(repository: Repository, url: str) -> str | None:
     """Return a receive-pack command that skips the user's global hooks, or None if the default is safe.
 
-    A local receiver inherits the user's configuration but not command-scope overrides. Its own hooks still run.
+    A push to a local path starts `git receive-pack` on this machine. That process reads the user's global
+    core.hooksPath, but not the override with which nyl disables hooks. The receiving repository's own hooks still run.
     """
     if not is_local(url) or not _has_user_hooks(repository):
         return None
@@ -429,6 +444,7 @@ def _has_push_status(result: GitResult) -> bool:
 
 
 def _parse_push_status(updates: Sequence[RefUpdate], result: GitResult, tries: int) -> PushResult:
+    """Parse lines such as `! TAB <commit>:refs/heads/main TAB [remote rejected] (hook declined)`."""
     status_if_unlisted = RefStatus.MOVED if result.code == 0 else RefStatus.UNKNOWN
     statuses = {update.ref: status_if_unlisted for update in updates}
     reasons = {}

@@ -1,8 +1,15 @@
-"""Reusable checkouts that are reset to a pristine state with minimal changes.
+"""Temporary checkouts in which units run, and which are reset and reused instead of being checked out again.
 
-A reset compares the checkout with the file metadata in Git's index, so a checkout that is used once is never scanned.
-From the second use, inotify watches it, so that a reset touches only the paths that changed. Without inotify, or if the
-events are not conclusive, a reset scans the whole checkout.
+The caller calls `CheckoutSlot.reset` before each unit, and `close` at the end. Suppose that a unit edits `main.tf` and
+creates `.terraform`. The next reset deletes both paths, and has Git restore `main.tf`. There are two ways to find them:
+
+* A *scan* compares each path's *stamp* (its type, size, timestamps and inode) with the one in Git's index. The first
+  scan happens in the second reset, so a checkout that is used only once is never scanned.
+* After a scan, inotify watches the checkout, and later resets touch only the paths that it reports. If inotify is
+  unavailable or cannot list the changes, the reset scans again.
+
+A *filtered* file is one that passes through a Git filter, such as git-crypt. The caller supplies its real contents, or
+marks it as *unavailable* if the filter is not set up or failed. An unavailable file keeps its committed contents.
 """
 
 import os
@@ -45,10 +52,12 @@ class _Target(NamedTuple):
 class CheckoutSlot:
     """A checkout used by one unit at a time.
 
-    A separate Git directory borrows the source repository's objects and never modifies that repository. User and system
-    configuration is ignored, so its line-ending settings and filters such as Git LFS cannot alter files. The caller
-    supplies the contents of filtered files. nyl never runs Git with a `.git` directory in the checkout, because a unit
-    can modify it.
+    The files are in `<folder>/tree`. nyl checks them out with the Git directory `<folder>/git`, which borrows the
+    objects of `objects_from` and never modifies that repository. User and system configuration is ignored, so that its
+    line-ending settings and filters such as Git LFS cannot alter files.
+
+    `<folder>/tree/.git` exists only for the unit's own Git commands. nyl never runs Git with it, because the unit can
+    modify it.
     """
 
     def __init__(self, folder: Path, objects_from: Repository, environ: Mapping[str, str]) -> None:
@@ -59,9 +68,11 @@ class CheckoutSlot:
         self._gateway = Gateway.from_environ(environ, objects_from.gateway.calls).without_user_config()
         self._lock = threading.Lock()
         self._target: _Target | None = None
+        """What is checked out. Setting it to None makes the next reset delete everything and start over."""
         self._finished_ns = 0
-        """When the checkout was handed over. A file that is not older can change without getting a new timestamp."""
+        """When the checkout was completed. A file from this clock tick or later may change and keep its stamp."""
         self._root_mode = 0
+        """The mode of a new directory, to which all directories are reset."""
         self._change_watch: Watch | None = None
         self._read_watch: Watch | None = None
         self._clones: tuple[Clone, ...] = ()
@@ -80,7 +91,8 @@ class CheckoutSlot:
         """Restore a pristine checkout of `commit`, limited to `paths` if given, and return its directory.
 
         `clones` lists the top-level repository, then the submodules to check out. Without `paths`, each gets a `.git`
-        directory. `filtered` replaces the stored contents of files, except for the unavailable ones.
+        directory. `filtered` has the contents of the filtered files, by path.
+
         An unchanged checkout starts no process. Raises NYL-SOURCE-MISSING for a missing commit or path, or
         NYL-GIT-FAILED if the directory cannot be cleaned or written.
         """
@@ -111,8 +123,8 @@ class CheckoutSlot:
     def watch_reads(self) -> Watch | None:
         """Return a watch for the files that are read from now until the next reset, or None if that is not possible.
 
-        The slot closes the watch. It is reused while the directories remain, because adding thousands of them takes
-        longer than a short script, and so does waiting for the kernel to close it.
+        The caller must not close the watch. The slot reuses it until directories are replaced, because both watching
+        thousands of directories and closing the watch take longer than a short script.
         """
         with self._lock:
             if self._read_watch is None:
@@ -173,6 +185,7 @@ class CheckoutSlot:
             with _SCANNING:
                 self._remove_scanned_changes(self._pristine_stamps())
         self._populate(target)
+        # Git does not rewrite an unchanged file whose attributes, such as `eol`, have changed, so start over.
         if old_attributes != self._attribute_stamps():
             self._target = None
             self._reset(target)
@@ -190,6 +203,7 @@ class CheckoutSlot:
         if self._change_watch is None or changes is None:
             return None
         to_restore = {path for path, existed in changes.items() if existed}
+        # `_restore_files` can write only the committed contents of the top-level repository's files.
         submodule_prefixes = tuple(f"{submodule.path}/" for submodule in self._submodules)
         if any(path in self._filtered or path.startswith(submodule_prefixes) for path in to_restore):
             return None
@@ -199,7 +213,7 @@ class CheckoutSlot:
         return to_restore
 
     def _restore_files(self, paths: Collection[str]) -> None:
-        """Check out single files. They are newer than the checkout, so a later scan restores them once more."""
+        """Check out and watch these files. They are newer than `_finished_ns`, so a later scan restores them again."""
         listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
         self._checked_git("", "checkout-index", "--force", "--index", "-z", "--stdin", stdin=listed)
         self._renew_dot_git_directories()
@@ -256,6 +270,7 @@ class CheckoutSlot:
             elif stamp.indexed == expected and stamp.changed < self._finished_ns:
                 intact += 1  # The file has the stamp from the index, and any write would have changed that stamp.
             elif "/" not in path or posixpath.dirname(path) in pristine:
+                # Paths in an added directory are skipped, because they were removed with that directory.
                 self._remove_if_exists(path)
         return intact < len(pristine)
 
@@ -277,6 +292,7 @@ class CheckoutSlot:
             remove(self._tree / path)
 
     def _repositories(self) -> dict[str, Repository]:
+        """Return the repositories by their path in the checkout. The top-level one has an empty path."""
         return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._submodules}
 
     def _restore_all_files(self) -> None:
@@ -287,11 +303,12 @@ class CheckoutSlot:
 
     def _check_out(self, target: _Target) -> None:
         commit, paths = target
-        # Git cannot lazily fetch objects through alternates.
+        # A partial clone may lack the files, and Git cannot fetch them on demand through borrowed objects.
         fetch_files(self._objects_from, commit, paths)
         if paths is None:
             result = self._git("read-tree", "-u", "--reset", f"{commit}^{{tree}}")
         elif len(paths) > _MAX_PATHSPECS and (entries := self._tree_entries(commit, set(paths))):
+            # Avoid pathspecs by putting the files in the index directly.
             self._checked_git("", "update-index", "-z", "--index-info", stdin=entries)
             result = self._git("checkout-index", "--all", "--force", "--index")
         elif paths:
@@ -330,6 +347,7 @@ class CheckoutSlot:
                 file.write_bytes(content)
             self._filtered_stamps[path] = Stamp.of(file.lstat()).indexed
         self._flag_filtered("--assume-unchanged", available=True)
+        # A unit's `git reset --hard` must not restore the committed contents, which may be encrypted.
         self._flag_filtered("--skip-worktree", available=False)
 
     def _flag_filtered(self, option: str, *, available: bool) -> None:
@@ -339,6 +357,7 @@ class CheckoutSlot:
         by_repository: dict[str, list[str]] = {}
         for path, content in self._filtered.items():
             if isinstance(content, bytes) == available:
+                # The file belongs to the innermost submodule around it, or else to the top-level repository.
                 parents = (clone.path for clone in self._clones if path.startswith(f"{clone.path}/"))
                 submodule = max(parents, key=len, default="")
                 by_repository.setdefault(submodule, []).append(path[len(submodule) :].lstrip("/"))
@@ -402,6 +421,7 @@ class CheckoutSlot:
         return can_watch(self._git_dir)
 
     def _watch_tree(self, pristine: Mapping[str, Stamp]) -> None:
+        """Watch every path, or only the directories if the user's inotify limit is too low for that."""
         paths = ["", *(f"{path}/" if stamp.is_folder else path for path, stamp in pristine.items())]
         is_complete = len(paths) <= spare_watches()
         if not is_complete:

@@ -1,4 +1,11 @@
-"""Watch a checkout with inotify, for the files that change and for those that are read."""
+"""Watch files with Linux's inotify. Each of three functions starts a `Watch`, whose events one method reads:
+
+    start_watch    Watch.changes       which files did a unit change in its checkout?
+    watch_reads    Watch.read_files    which files of its checkout did it read?
+    watch_opens    Watch.opened        did it open any of these files?
+
+The functions return None if inotify is unavailable. The caller closes the watch.
+"""
 
 import os
 import struct
@@ -9,6 +16,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+# The IN_* constants of inotify(7).
 _MODIFY = 0x2
 _ATTRIB = 0x4
 _CLOSE_WRITE = 0x8
@@ -27,14 +35,15 @@ _EVENT = struct.Struct("iIII")
 """The watch descriptor, mask, cookie and name length of an inotify event."""
 _WATCH_LIMIT = Path("/proc/sys/fs/inotify/max_user_watches")
 _watch_counts: dict[int, int] = {}
-"""The number of watched paths, by inotify descriptor."""
+"""The number of paths in each open `Watch`, by its handle. They all count against the user's limit."""
 
 
 class Watch:
-    """Reports the changes in a directory tree. Paths are relative, and those of directories end with a slash.
+    """An inotify instance with the file descriptor `handle`. In its paths, a directory is `app/`, and the root is "".
 
-    A directory reports nothing about a write through a hard link elsewhere. A watch that `is_complete` also covers
-    every file, which reports that it was linked. Any other watch can only tell that the tree looks unchanged.
+    Watching directories misses one kind of change: a write through a hard link that is outside the tree. A watch that
+    `is_complete` also covers every file, and so gets an event when the link is created. Any other watch can only
+    report whether the tree looks unchanged.
     """
 
     def __init__(self, handle: int, is_complete: bool = False) -> None:
@@ -45,13 +54,14 @@ class Watch:
         _watch_counts[handle] = 0
 
     def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB, folder_events: int = _CHANGES) -> bool:
-        """Watch more paths, and return whether that succeeded."""
+        """Watch more paths under `root` for the given masks of events, and return whether that succeeded."""
         add_watch = _libc().inotify_add_watch
         prefix = os.fsencode(root) + b"/"
         for path in paths:
             _watch_counts[self._handle] += 1
             mask = folder_events if _is_folder(path) else file_events | _DONT_FOLLOW
             descriptor = add_watch(self._handle, prefix + os.fsencode(path), mask)
+            # Expect the next number. inotify returns -1 on failure, and an earlier number if it already has the file.
             if descriptor != _watch_counts[self._handle]:
                 return False
         self._compressed_paths = zlib.compress(
@@ -60,9 +70,10 @@ class Watch:
         return True
 
     def changes(self) -> dict[str, bool] | None:
-        """Consume the events, and return the changed paths with whether each was a file before.
+        """Consume the events, and return the changed paths: True for a watched file, and False for a new path.
 
-        Returns None if the watch cannot tell, because it is incomplete, lost events, or a watched directory changed.
+        Returns None if the changes are unknown: the watch is incomplete, events were lost, or a watched directory was
+        itself moved, deleted or modified.
         """
         events = set(self._events())
         if not events:
@@ -95,7 +106,7 @@ class Watch:
         return {watched[descriptor] + name for descriptor, name in reads}
 
     def is_quiet(self) -> bool:
-        """Check that no change events are pending."""
+        """Check that no events are pending. If there are any, this consumes up to one buffer of them."""
         try:
             return not os.read(self._handle, _BUFFER_BYTES)
         except BlockingIOError:
@@ -158,7 +169,10 @@ def watch_reads(root: Path) -> Watch | None:
 def start_watch(
     root: Path, paths: Sequence[str], *, is_complete: bool = False, events: int = _ATTRIB, folder_events: int = _CHANGES
 ) -> Watch | None:
-    """Watch the paths, or return None if inotify is unavailable or its limits are reached."""
+    """Watch the paths under `root`, or return None if inotify is unavailable or its limits are reached.
+
+    `events` is the mask for files, and `folder_events` the mask for directories. The defaults suit `Watch.changes`.
+    """
     try:
         handle = _libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
     except (OSError, AttributeError):
