@@ -238,11 +238,13 @@ def _inline_value_warnings(drafts: Sequence[Draft]) -> Iterator[Diagnostic]:
 
 
 def _has_inline_values(sources: Sequence[DeclaredApplicationSource]) -> bool:
-    return any(
-        (source.helm and (source.helm.values or source.helm.values_object or source.helm.parameters))
-        or (source.kustomize and source.kustomize.patches)
-        for source in sources
-    )
+    for source in sources:
+        helm = source.helm
+        if helm and (helm.values or helm.values_object or helm.parameters):
+            return True
+        if source.kustomize and source.kustomize.patches:
+            return True
+    return False
 
 
 def _sync_warnings(conversion: Conversion) -> Iterator[Diagnostic]:

@@ -163,12 +163,16 @@ def _some_of(*collections: Value) -> Value:
 def _flatten(collection: Value) -> Value:
     def leaves(value: Value) -> Iterator[Value]:
         for item in options(any_element(value)):
-            if isinstance(item, list) or (isinstance(item, dict) and all(ANY in k or k == v for k, v in item.items())):
+            if isinstance(item, list) or _may_be_list_or_set(item):
                 yield from leaves(item)
             if not isinstance(item, list):  # a dict that looks like a set may be an object
                 yield item
 
     return {ANY: either(leaves(collection))}
+
+
+def _may_be_list_or_set(value: Value) -> bool:
+    return isinstance(value, dict) and all(ANY in key or key == item for key, item in value.items())
 
 
 def _on_strings(function: Callable[..., Value]) -> Callable[..., Value]:
