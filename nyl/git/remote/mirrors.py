@@ -1,7 +1,7 @@
 """Bare mirrors of repositories other than the project's, such as a submodule or a separate repository for state.
 
-`mirror` creates one in the cache, and returns a `Remote` that fetches into it. Commands with `--local` use
-`offline_mirror` to read what was fetched earlier, and `persistent_mirror` to store work that is not yet pushed.
+`mirror` creates one in the cache, and returns a `Remote` that fetches into it. `offline_mirror` reads what was fetched
+earlier, as for `--offline`. `persistent_mirror` stores the state that a command with `--local` has not yet pushed.
 
 Mirrors are managed through GitPython's command API. Its `Repo` class is unsuitable because it reads the GIT_* variables
 that Git sets for a hook, and its `Remote.fetch` depends on FETCH_HEAD, which concurrent fetches overwrite.
