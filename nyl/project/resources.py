@@ -6,7 +6,7 @@ Loading a project takes two steps, and this module has the result types of both:
 2. The records of all files are combined into types such as `Environment` and `PromotionPath`. A field that refers to a
    repository, by name or by URL, becomes a `RepositoryLocation` through `resolve_repository`.
 
-A document's *envelope* is its `apiVersion`, `kind` and `metadata`. It is always plain YAML, whereas the `spec` of some
+A resource's *envelope* is its `apiVersion`, `kind` and `metadata`. It is always plain YAML, whereas the `spec` of some
 kinds is a template that is rendered later.
 """
 

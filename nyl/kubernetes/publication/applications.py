@@ -30,7 +30,7 @@ from nyl.kubernetes.publication.branch import PublishedFolder
 APPLICATIONS_DIRECTORY = f"{CATALOG_FOLDER}/application.argoproj.io/"
 _PROJECTS_DIRECTORY = f"{CATALOG_FOLDER}/appproject.argoproj.io/"
 BOOTSTRAP_COMMAND = "kubectl apply --server-side --force-conflicts --field-manager argocd-controller -f"
-"""Applies a catalog Application manually, under Argo CD's field manager. Argo CD cannot remove another's fields."""
+"""Applies a catalog Application as Argo CD's field manager, which cannot remove a field that another also owns."""
 ReadFiles = Callable[[Collection[str]], Mapping[str, bytes]]
 
 

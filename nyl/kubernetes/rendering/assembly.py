@@ -150,7 +150,7 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        # In a project with previews, an error suggests a namespace that ends in the target's name.
+        # In a project with previews, an error's fix writes the namespace `shop-dev` of the target `dev` as a template.
         name_for_fixes = self.plan.target.name if has_previews else None
         try:
             managed = managed_namespaces(self.users(), self.plan.groups, name_for_fixes)
