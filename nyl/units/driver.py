@@ -54,7 +54,10 @@ class Capability(StrEnum):
     DIGEST = "digest"
     """An approval can be bound to a plan's change digest. Requires `PLAN`."""
     POLICY = "policy"
-    """Policies can check `Planned.document`, and fail with `driver-error` if it is missing. Requires `DIGEST`."""
+    """Policies can check `Planned.document`. Requires `DIGEST`.
+
+    If a plan has no `document`, a unit that a policy selects fails with `driver-error`.
+    """
 
 
 class RecoveryPolicy(StrEnum):
@@ -161,7 +164,7 @@ class ExecutionContext(Protocol):
     """The environment of the unit's tools: PATH, HOME, TMPDIR, LANG, the passed-through variables and the secrets."""
 
     withheld: frozenset[str]
-    """The names of the variables in nyl's own environment that tools do not receive, unless the spec unsets them."""
+    """The names of the variables in nyl's own environment that the unit neither receives nor explicitly unsets."""
 
     def run(
         self,

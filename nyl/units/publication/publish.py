@@ -122,7 +122,7 @@ def planned_change(
     facts = {
         **destination_facts(environment, tree.target),
         "written": {path: tree.files[path].sha256 for path in changes.written},
-        # The objects in `update.kept` are removed too. Their files stay only until their delete hooks have run.
+        # The objects in `update.kept` are removed too. Their files stay so that Argo CD can run their delete hooks.
         "removed": [*changes.removed, *update.kept],
     }
     summary = "" if update.is_empty else "\n".join([*_plan_lines(tree, update, diffs), ""])

@@ -15,6 +15,8 @@ Applications with kubectl and get a `Rollout`, which has a *finding* for each un
     UNSYNCED                fail at timeout          revokes a pass
     DEGRADED                fail at timeout          fail
     FAILED                  fail immediately         fail
+
+A PROGRESSING rollout still loses its pass if another finding is BLOCKED, WAITING or UNKNOWN.
 """
 
 import math
