@@ -4,7 +4,7 @@
 numbers that may be meant as strings. For example, the version `1.10` would silently become 1.1.
 
 The YAML reader resolves scalars through `ScalarRules`. `StrictRules` is the default, `SpellingRules` is for secrets
-files, and `StoredRules` is for the files that nyl wrote.
+files and Atlantis's configuration, and `StoredRules` is for the files that nyl wrote.
 """
 
 import math
