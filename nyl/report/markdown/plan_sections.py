@@ -8,8 +8,8 @@ Such a plan has a summary, and a diff for each Kubernetes object. `SectionedPlan
 3. The diffs of *workloads*, which are objects that run Pods, and then those of other objects.
 4. The diffs of *definitions*, which are CustomResourceDefinitions and usually long and generated.
 
-Diffs are shortened one by one, so that a large one displaces no others. *Minor* diffs, which change only version labels
-or comments, are never shown.
+Diffs are shortened one by one, so that a large one displaces no others. *Minor* diffs, which change only version
+labels, comments or formatting, are never shown.
 """
 
 import re
