@@ -86,7 +86,7 @@ def tear_down(
     """Start or resume a teardown. Failures have no effect; a push that may have succeeded yields Uncertain."""
     outcome = _tear_down(unit, context, receipt, order)
     if isinstance(outcome, Failed):
-        return replace(outcome, started=False)  # No file was removed.
+        return replace(outcome, started=False)  # This call removed no file.
     return outcome
 
 
@@ -291,7 +291,7 @@ class _Teardown:
         return ClusterClient(self._context, argocd_context(self._source, self._unit.spec["target"]))
 
     def _remove_tree(self, result: Over, *, after_phase_one: bool) -> TeardownOutcome:
-        """Run phase two. Files that were edited outside nyl stay on the branch."""
+        """Run phase two. It fails if files were edited outside nyl. With `--allow-incomplete`, it leaves them."""
         tree = self.tree(after_phase_one=after_phase_one)
         if isinstance(tree, Failed):
             return tree

@@ -150,7 +150,7 @@ def _volume(removal: _Removal, *, is_protected: bool) -> Volume | None:
         return Volume(_KUBECTL_NAMES[kind], identity.name, identity.namespace, is_protected)
     if kind == ("apps", "StatefulSet") and _deletes_claims(removal.manifest):
         return Volume("statefulset", identity.name, identity.namespace, is_protected)
-    # The remaining kinds are volumes only if they are unprotected. nyl generates a protected Namespace for a service,
+    # The remaining kinds are volumes only if they are unprotected. A generated Namespace is protected by default,
     # and counting it would stop the rollback of every new service.
     if is_protected:
         return None

@@ -5,8 +5,8 @@
 
 Two failures need a person, so nyl does not retry them:
 
-* The backend *rejected* the new state. The tool leaves a copy in the temporary checkout, which nyl pushes again or
-  backs up. Without that state, a retry would create the new resources again.
+* The backend *rejected* the new state, and nyl cannot push it again. nyl backs up the copy that the tool left in the
+  temporary checkout. Without that state, a retry would create the new resources again.
 * An `action` block did not finish after its resource changed. No later plan would invoke it.
 """
 

@@ -137,7 +137,7 @@ def _at(items: list[Any], index: int) -> Any:
 
 
 def _leaves(value: Any, pointer: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the pointer and value of each nested attribute that is not null or empty.
+    """Yield the pointer and value of each nested attribute that is not null, `[]` or `{}`.
 
     A list of several items is yielded as one value, because it may be a set, whose items have no fixed position.
     """

@@ -81,7 +81,7 @@ class HeldOutput:
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
     def after_progress(self, line: bytes) -> str | None:
-        """Print a progress message of `plan`, or keep a line from the first blank one on. Returns as `hold` does."""
+        """Show the progress messages of `plan`, and keep everything from the first blank line on."""
         if self.data or not line.strip():
             return self.hold(line)
         if self._progress is None:

@@ -41,7 +41,7 @@ class FileReads:
     """The files that a root module reads.
 
     Paths in the configuration are relative to `root`, the root module's directory. Collected and returned paths are
-    relative to the repository root. `listed` has the files other than modules that the unit selects with `spec.files`.
+    relative to the repository root. `listed` has the files from those entries of `spec.files` that select no module.
     """
 
     def __init__(self, tree: SourceTree, root: str, program: str, listed: frozenset[str] = frozenset()) -> None:

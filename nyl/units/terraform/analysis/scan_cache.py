@@ -5,8 +5,8 @@ or the variables, such as `("content", "app/main.tf")` or `("value", "stage")`. 
 is reused for an equal `RootScan` while every query has the same answer, including queries that found nothing.
 `cached_by_reads` does the same for any function that only reads the tree.
 
-The cache on disk has only digests of the answers. A file is *private* if a Git filter may have decrypted it. A result
-that may depend on a private file is never written to disk.
+The cache on disk has only digests of the answers. A file is *private* if Git filters or converts it, or if it may be
+decrypted. A result that may depend on a private file is never written to disk.
 """
 
 import hashlib
@@ -58,7 +58,7 @@ class RootScan(Struct, frozen=True):
     declared: tuple[str, ...]
     """The files that `spec.files` selects, or by default those under `path`."""
     listed: tuple[str, ...]
-    """The files other than modules that `spec.files` selects explicitly."""
+    """The files from those entries of `spec.files` that select no module."""
     spec: Mapping[str, Any]
     """The fields that affect warnings, without the values that differ between environments."""
 
