@@ -107,10 +107,10 @@ def desired_document(
     assert resolution.resolved_spec is not None
     assert resolution.inputs is not None
     rendered = unit.rendered
-    uid = recorded.unit.uid if recorded else None
+    recorded_uid = recorded.unit.uid if recorded else None
     # A new incarnation must not inherit the resources or names of one that was torn down.
-    same_incarnation = recorded if uid else None
-    identity = UnitIdentity(facts.environment, unit.name, uid or new_id(), rendered.api_version, rendered.kind)
+    same_incarnation = recorded if recorded_uid else None
+    identity = UnitIdentity(facts.environment, unit.name, recorded_uid or new_id(), rendered.api_version, rendered.kind)
     document = DesiredUnit(
         unit=identity,
         lifecycle=LifecycleState.ACTIVE,
@@ -132,12 +132,38 @@ def desired_document(
     return document
 
 
+def _is_equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
+    """Return whether two desired documents are equal, apart from their former names and secret ranges.
+
+    `provenance` names the producer of each referenced value. The commit and run from which it was read are ignored too.
+    """
+    comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
+    if comparable != document:
+        return False
+    return _without_commit_and_run(recorded.provenance) == _without_commit_and_run(document.provenance)
+
+
+def _without_commit_and_run(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:
+    return {pointer: replace(origin, observed_commit=None, run=None) for pointer, origin in provenance.items()}
+
+
 def with_secret_ranges(facts: RunFacts, document: DesiredUnit) -> DesiredUnit:
     """Add the secret ranges to a document. Call this only after deciding that the document must be written.
 
     Each job knows different secrets, so the ranges can differ although the unit has not changed.
     """
     return replace(document, secret_ranges=facts.locate_secrets(document.resolved_spec))
+
+
+def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
+    """Return how a unit's inputs differ from those of its receipt. Return None if they are equal or unknown."""
+    observed = ledger.observed_of(unit.name)
+    receipt = observed.receipt if observed else None
+    if receipt is None or receipt.execution_key == resolution.key:
+        return None
+    recorded = ledger.desired_of(unit.name)
+    succeeded = last_success(recorded, observed) if recorded else None
+    return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)
 
 
 def changed_without_running(
@@ -347,8 +373,8 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
     """
     repaired = list(drift_repaired(ended))
     forced = [name for name, result in sorted(ended.items()) if result.started.decision.forced]
-    own = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
-    approvals = dict(sorted({**inherited, **own}.items()))
+    from_this_run = {name: record for name, result in ended.items() if (record := used_approval(facts, result))}
+    approvals = dict(sorted({**inherited, **from_this_run}.items()))
     details: dict[str, object] = {}
     if repaired:
         details["driftRepaired"] = repaired
@@ -357,29 +383,3 @@ def audit_details(facts: RunFacts, ended: Mapping[str, Ended], inherited: Mappin
     if approvals:
         details["approvals"] = approvals
     return details
-
-
-def _is_equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
-    """Return whether two desired documents are equal, apart from their former names and secret ranges.
-
-    `provenance` names the producer of each referenced value. The commit and run from which it was read are ignored too.
-    """
-    comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
-    if comparable != document:
-        return False
-    return _without_commit_and_run(recorded.provenance) == _without_commit_and_run(document.provenance)
-
-
-def _without_commit_and_run(provenance: Mapping[str, Provenance]) -> dict[str, Provenance]:
-    return {pointer: replace(origin, observed_commit=None, run=None) for pointer, origin in provenance.items()}
-
-
-def changes_of(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> Explanation | None:
-    """Return how a unit's inputs differ from those of its receipt. Return None if they are equal or unknown."""
-    observed = ledger.observed_of(unit.name)
-    receipt = observed.receipt if observed else None
-    if receipt is None or receipt.execution_key == resolution.key:
-        return None
-    recorded = ledger.desired_of(unit.name)
-    succeeded = last_success(recorded, observed) if recorded else None
-    return changed_inputs(unit.driver, resolution.resolved_spec, resolution.inputs, succeeded, receipt)

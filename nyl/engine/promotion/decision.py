@@ -156,9 +156,10 @@ class Search(Struct, frozen=True, dict=True):
             if is_older is False:  # None means that the commits' ancestry does not decide it
                 return None
         record = next(filter(request.selects, self.stages.records(self.path)), None)
-        if record and self.goes_back(record.source_commit, self.states.named(record.state.desired_commit)):
-            return record
-        return None
+        if record is None:
+            return None
+        is_rollback = self.goes_back(record.source_commit, self.states.named(record.state.desired_commit))
+        return record if is_rollback else None
 
     def withdraws(self, restored: PromotionRecord) -> bool:
         """Return whether a rollback only withdraws undeployed promotions, because the target still runs `restored`."""
@@ -196,8 +197,8 @@ class Search(Struct, frozen=True, dict=True):
         if is_automatic and self.previous and self.goes_back(commit, state=None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
         # Failed attestations are rejections, so `missing_evidence` must not list them a second time.
-        failed = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
-        requirements = replace(self.requirements, ignored=failed)
+        already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
+        requirements = replace(self.requirements, ignored=already_reported)
         reasons = [describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))]
         reasons += missing_evidence(state, requirements, self.now, state.drifts if requirements.soak_time else ())
         if not reasons and is_automatic and self.source_rollback(state):
@@ -226,8 +227,12 @@ class Search(Struct, frozen=True, dict=True):
             if isinstance(each, FailedAttestation) and each.environment == source
         }
         failed = failures(state) - already_found
-        own = (each for each in recorded_evidence(state) if (each.scope, each.name) in failed)
-        return (*(FailedAttestation(source, each.scope, each.name, commit, each.at) for each in own), *found)
+        stored_failures = [
+            FailedAttestation(source, each.scope, each.name, commit, each.at)
+            for each in recorded_evidence(state)
+            if (each.scope, each.name) in failed
+        ]
+        return (*stored_failures, *found)
 
     def blocking(self, rejections: Iterable[Rejection]) -> tuple[Rejection, ...]:
         """Return the rejections that neither --allow-rejected nor --ignore-attestation overrides."""
@@ -308,6 +313,39 @@ def decide(search: Search) -> Promotion | None:
     return Promotion(state, sequence, rollback=True, restored=restored, overridden=rejections, withdraws=withdraws)
 
 
+def read_states(states: States, environment: Environment) -> SettledStates:
+    """Read an environment's settled states without its lease."""
+    store, snapshot = states.read(environment)
+    store.check_project(snapshot)
+    return SettledStates(store, snapshot)
+
+
+def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
+    """Return a diagnostic if a record's version was rejected after it was promoted."""
+    path = search.path
+    commit = record.source_commit
+    rejections = search.later_rejections(record)
+    if not (rejections and search.stages):
+        return ()
+    reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
+    message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
+    fix = "promote a corrected version"
+    older_records = (each for each in search.stages.records(path) if search.goes_back(each.source_commit, state=None))
+    if older := next(older_records, None):
+        withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
+        fix = Sentence("withdraw it with ", withdraw)
+    fix = Sentence(fix, "; ", _override_fix(search, commit))
+    return (Diagnostic(Code.PROMOTE_NO_EVIDENCE, message, fix, severity, path.to_environment),)
+
+
+def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
+    """Return whether a reconcile of the target has used a record, and no hotfix has replaced its source commit."""
+    stored = target.environment_record
+    if stored is None or record.sequence > (stored.applied_promotion_sequence or 0):
+        return False
+    return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
+
+
 def _repeats_record(search: Search, state: SettledState | None) -> bool:
     """Return whether the path's record already has the chosen version."""
     restored = search.restored
@@ -368,32 +406,6 @@ def _settled_before(state: SettledState, other: SettledState) -> bool:
     return state.position > other.position  # positions count back from the newest commit
 
 
-def rejection_notice(search: Search, record: PromotionRecord, severity: Severity) -> tuple[Diagnostic, ...]:
-    """Return a diagnostic if a record's version was rejected after it was promoted."""
-    path = search.path
-    commit = record.source_commit
-    rejections = search.later_rejections(record)
-    if not (rejections and search.stages):
-        return ()
-    reasons = enumerated(describe_rejection(each, path.from_environment, commit) for each in rejections)
-    message = f"Commit {commit[:12]} is promoted to {path.to_environment}, but has since been rejected: {reasons}."
-    fix = "promote a corrected version"
-    older_records = (each for each in search.stages.records(path) if search.goes_back(each.source_commit, state=None))
-    if older := next(older_records, None):
-        withdraw = command("promote", path=path.name, revision=older.source_commit[:12], reason="TEXT")
-        fix = Sentence("withdraw it with ", withdraw)
-    fix = Sentence(fix, "; ", _override_fix(search, commit))
-    return (Diagnostic(Code.PROMOTE_NO_EVIDENCE, message, fix, severity, path.to_environment),)
-
-
-def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Environment) -> bool:
-    """Return whether a reconcile of the target has used a record, and no hotfix has replaced its source commit."""
-    stored = target.environment_record
-    if stored is None or record.sequence > (stored.applied_promotion_sequence or 0):
-        return False
-    return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
-
-
 def _unconfirmed_rollback(path: PromotionPath, record: PromotionRecord, rollback: bool) -> NylError:
     promotion = f"promotion {record.sequence} to {path.to_environment}"
     if rollback:
@@ -425,10 +437,12 @@ def _rejected(search: Search, commit: str, rejections: Sequence[Rejection]) -> N
     path = search.path
     reasons = enumerated(describe_rejection(rejection, path.from_environment, commit) for rejection in rejections)
     message = f"Commit {commit[:12]} cannot be promoted to {path.to_environment}: {reasons}."
-    return NylError(_code(rejections), message, Sentence("choose another commit; ", _override_fix(search, commit)))
+    return NylError(
+        _rejection_code(rejections), message, Sentence("choose another commit; ", _override_fix(search, commit))
+    )
 
 
-def _code(rejections: Iterable[Rejection]) -> Code:
+def _rejection_code(rejections: Iterable[Rejection]) -> Code:
     is_rolled_back = any(isinstance(rejection, RolledBack) for rejection in rejections)
     return Code.PROMOTE_ROLLBACK if is_rolled_back else Code.PROMOTE_NO_EVIDENCE
 
@@ -448,7 +462,7 @@ def _no_evidence(search: Search) -> NylError:
     if newest is not None:
         subject = f"The version of {source} at commit {newest.settled.source_commit[:12]}"
         message = f"{subject} does not qualify for {request.path}: {enumerated(search.missing(newest))}."
-        code, fix = _refusal(search, newest, fix)
+        code, fix = _code_and_fix(search, newest, fix)
     elif request.state_revision is not None:
         message = f"--state-revision {request.state_revision} does not identify a version of {source}."
     elif request.revision is not None:
@@ -469,7 +483,7 @@ def _no_evidence(search: Search) -> NylError:
     return NylError(code, message, fix)
 
 
-def _refusal(search: Search, state: SettledState, choose_another: str) -> tuple[Code, str]:
+def _code_and_fix(search: Search, state: SettledState, choose_another: str) -> tuple[Code, str]:
     """Return the code and fix for a state that does not qualify. The first matching cause decides."""
     source = search.path.from_environment
     commit = state.settled.source_commit
@@ -482,7 +496,7 @@ def _refusal(search: Search, state: SettledState, choose_another: str) -> tuple[
         failed_in_source = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
         can_retest = failed_in_source and state.ended_at is None
         first_fix = retest_fix(source, state, blocking) if can_retest else choose_another
-        return _code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
+        return _rejection_code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
     if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif state.ended_at is not None:  # The source has changed or drifted since it settled.
@@ -498,10 +512,3 @@ def _refusal(search: Search, state: SettledState, choose_another: str) -> tuple[
     else:
         fix = Sentence("wait until the soak time ends, or ", choose_another)
     return Code.PROMOTE_NO_EVIDENCE, fix
-
-
-def read_states(states: States, environment: Environment) -> SettledStates:
-    """Read an environment's settled states without its lease."""
-    store, snapshot = states.read(environment)
-    store.check_project(snapshot)
-    return SettledStates(store, snapshot)

@@ -106,7 +106,8 @@ class PreviewTeardowns(Struct, dict=True):
             self.doubtful[name] = error
             return False
         # A failed attempt without a reason to skip it has the preview's own resources, so its teardown must run.
-        if not all(attempt_reasons):
+        must_tear_down_attempt = not all(attempt_reasons)
+        if must_tear_down_attempt:
             return False
         self._warn(document, f"was removed without a teardown, because {recorded_reason}")
         return True
@@ -160,39 +161,39 @@ class PreviewTeardowns(Struct, dict=True):
                 leftovers.append(f"{problem}: {outcome.message}")
         return failure or Removed(incomplete="; ".join(leftovers))
 
-    def _load_candidates(self, document: DesiredUnit) -> list[_LoadedCandidate]:
+    def _load_candidates(self, recorded: DesiredUnit) -> list[_LoadedCandidate]:
         return [
-            _LoadedCandidate(self._load(candidate.document, recorded=document), candidate.must_succeed)
-            for candidate in self._select_candidates(document)
+            _LoadedCandidate(self._load(candidate.document, recorded), candidate.must_succeed)
+            for candidate in self._select_candidates(recorded)
         ]
 
-    def _select_candidates(self, document: DesiredUnit) -> list[TeardownCandidate]:
+    def _select_candidates(self, recorded: DesiredUnit) -> list[TeardownCandidate]:
         """Return the candidates to run, in order, and warn about the skipped ones. Raises NylError."""
-        name = document.unit.name
+        name = recorded.unit.name
         if name in self.doubtful:
             raise self.doubtful[name]
-        unit = DeployedScript(document, self._observed[name])
+        script = DeployedScript(recorded, self._observed[name])
         if name in self.corrected:
-            self._note_replaced_attempts(unit, self.corrected[name])
+            self._note_replaced_attempts(script, self.corrected[name])
             return [TeardownCandidate(self.corrected[name])]
-        self._require_declared_states(document)
+        self._require_declared_states(recorded)
         selected = []
-        for candidate in teardown_candidates(unit, partial(self._has_other_files, document)):
+        for candidate in teardown_candidates(script, partial(self._has_other_files, recorded)):
             commit = candidate.document.source_commit[:12]
-            if reason := self._reason_to_skip(candidate.document, recorded=document):
-                self._warn(document, f"skips the teardown of commit {commit}, because {reason}")
+            if reason := self._reason_to_skip(candidate.document, recorded):
+                self._warn(recorded, f"skips the teardown of commit {commit}, because {reason}")
             else:
                 selected.append(candidate)
         return selected
 
-    def _doubt_error(self, document: DesiredUnit, reason: str) -> NylError | None:
+    def _doubt_error(self, recorded: DesiredUnit, reason: str) -> NylError | None:
         """Return the error that prevents the removal, if skipping a teardown may leave the preview's resources."""
         if self.complete_removal is None:
             return None
         # Scripts that look shared may still select the preview's resources with a variable, such as NYL_ENVIRONMENT.
-        if not may_be_own(self._step_text(document, document.unit, follows_imports=True)):
+        if not may_be_own(self._teardown_with_files(recorded, recorded.unit, follows_imports=True)):
             return None
-        unit = document.unit
+        unit = recorded.unit
         message = (
             f"Unit {unit.name} of {unit.environment} was not torn down, because {reason}. It has no `claims`, and its "
             "scripts mention a variable that may give the preview its own resources."
@@ -207,12 +208,12 @@ class PreviewTeardowns(Struct, dict=True):
         )
         return NylError(Code.TEARDOWN_INCOMPLETE, message, fix)
 
-    def _note_replaced_attempts(self, unit: DeployedScript, corrected: DesiredUnit) -> None:
+    def _note_replaced_attempts(self, script: DeployedScript, corrected: DesiredUnit) -> None:
         """Note as leftovers the failed attempts whose teardown differs from the recorded and the corrected one."""
-        covered = (teardown_inputs(unit.document.spec), teardown_inputs(corrected.spec))
+        covered = (teardown_inputs(script.document.spec), teardown_inputs(corrected.spec))
         self._leftovers[corrected.unit.name] = [
             f"--source replaced the teardown of the failed commit {attempt.source_commit[:12]}"
-            for attempt in attempts_of(unit.document, unit.observed).versions
+            for attempt in attempts_of(script.document, script.observed).versions
             if teardown_inputs(attempt.spec) not in covered
         ]
 
@@ -221,20 +222,22 @@ class PreviewTeardowns(Struct, dict=True):
         # Claims need no guess. `ClaimGuard` refuses any that a declared environment has, even if not yet recorded.
         if "claims" in candidate.spec:
             return None
-        steps = self._step_text(candidate, recorded.unit)
+        teardown = self._teardown_with_files(candidate, recorded.unit)
         # Closing a pull request must not delete a resource of a declared environment. `_declared_commands` fetches the
         # states of those environments, so `may_have_owner` first checks whether that is necessary.
-        if may_have_owner(steps):
-            owner = owner_of(steps, self._declared_commands)
+        if may_have_owner(teardown):
+            owner = owner_of(teardown, self._declared_commands)
             if owner is not None:
                 return f"{owner} has the same teardown"
         # An attempt often fails because it names a resource that already exists. If it has changed the teardown, the
         # new teardown therefore runs only if it contains or reads the preview's name.
-        if may_be_foreign(steps, recorded):
+        if may_be_foreign(teardown, recorded):
             return "it does not mention the preview's name"
         return None
 
-    def _step_text(self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False) -> Teardown:
+    def _teardown_with_files(
+        self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False
+    ) -> Teardown:
         """Return the text for the guess: a candidate's spec, and the lines of its files that may read a variable."""
         script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
         files = self._named_files(candidate, follows_imports=follows_imports)
@@ -268,16 +271,16 @@ class PreviewTeardowns(Struct, dict=True):
             raise found
         return found
 
-    def _require_declared_states(self, document: DesiredUnit) -> None:
+    def _require_declared_states(self, recorded: DesiredUnit) -> None:
         """Raise if a declared environment's state is unreadable, and the unit's resources may belong to it."""
-        if "claims" in document.spec:
+        if "claims" in recorded.spec:
             return
-        mentions_preview = not lacks_own_name(self._step_text(document, document.unit))
+        mentions_preview = not lacks_own_name(self._teardown_with_files(recorded, recorded.unit))
         if mentions_preview:
             return
         for name, state in self._declared_states.items():
             if isinstance(state, NylError):
-                claimant = Claimant(document.unit.environment, document.unit.name, document.unit.kind, {})
+                claimant = Claimant(recorded.unit.environment, recorded.unit.name, recorded.unit.kind, {})
                 raise unreadable_error(claimant, name, state)
 
     @cached_property

@@ -444,6 +444,45 @@ class Resolver:
             return skipped_or_blocked
         return self._apply_run_rules(unit, resolution)
 
+    def _incarnation_conflict(self, unit: CheckedUnit) -> str | None:
+        """Return why a former incarnation prevents the unit from starting, or None.
+
+        Both have one name, so the new unit would overwrite the record from which the old one is torn down.
+        """
+        recorded = self.ledger.desired_of(unit.name)
+        was_torn_down_by_dead_run = unit.name in self.ledger.takeover.removed
+        if was_torn_down_by_dead_run and unit.name in self.ledger.dropped:
+            return "a dead run tore it down; the next run creates it again"
+        if recorded is None or recorded.unit.uid is None:
+            return None
+        if (recorded.unit.api_version, recorded.unit.kind) != (unit.rendered.api_version, unit.rendered.kind):
+            return f"the former unit of this name, {with_article(recorded.unit.kind)}, is still recorded"
+        if recorded.lifecycle is LifecycleState.DELETING:
+            return "the former unit of this name is being deleted"
+        return None
+
+    def _resolve_held(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
+        """Resolve a held unit. It is compared with the state only to report a pending change."""
+        if why_blocked:
+            return Resolution(Decision(DecisionStatus.HELD, why_blocked))
+        unheld = self._compare_with_state(unit, producers)
+        would_run = unheld.status is DecisionStatus.READY and unheld.key is not None
+        reason = "a change is pending" if would_run else ""
+        return replace(unheld, decision=Decision(DecisionStatus.HELD, reason), error=None)
+
+    def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
+        """Treat a unit as held if its files exclude it from runs and it has work. Consumers read its last receipt."""
+        stop = Stop(Cause.HELD, excluded_by=self._source.exclusions[unit.name])
+        if why_blocked:
+            return Resolution(Decision(DecisionStatus.HELD, why_blocked, stop=stop))
+        included = self._compare_with_state(unit, producers)
+        # A current receipt does not rule out work, such as a drift repair.
+        if included.status is DecisionStatus.CURRENT:
+            included = self._apply_run_rules(unit, included)
+        if included.status is DecisionStatus.CURRENT:
+            return included
+        return replace(included, decision=Decision(DecisionStatus.HELD, "a change is pending", stop=stop), retest=None)
+
     def _resolve_without_values(
         self, unit: CheckedUnit, producers: _Producers, why_blocked: str, promotion_error: NylError | None
     ) -> Resolution:
@@ -463,6 +502,38 @@ class Resolver:
         cause = Cause.ATTESTATION if awaits_attestations else Cause.PRODUCER
         decision = decide_blocked(why_blocked, self.ledger.observed_of(unit.name), cause)
         return Resolution(decision, producers=producers)
+
+    def _resolve_forward_only(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
+        """Return the resolution of a forward-only unit that must not run, or None if `resolution` applies.
+
+        If the source has an older version, the unit is skipped and keeps its receipt. If nyl cannot tell which version
+        is older, a unit that would run is blocked.
+        """
+        receipt_commit = self._forward_only_commit(unit)
+        if receipt_commit is None:
+            return None
+        observed = self.ledger.observed_of(unit.name)
+        if observed is None or observed.receipt is None:
+            return None
+        # Skipping an up-to-date unit would change nothing, so avoid the comparison, which may fetch history.
+        if self._is_up_to_date(unit, resolution):
+            return None
+        is_older = self._is_older_than_executed(unit.name, receipt_commit, resolution.key)
+        would_run = resolution.status is DecisionStatus.READY and resolution.key is not None
+        # Without the receipt's history, as after a force push, both running and skipping the unit would be a guess.
+        if is_older is None and would_run:
+            return self._resolve_lost_history(unit.name, receipt_commit, observed)
+        if not is_older:
+            return None
+        decision = decide_kept(resolution.decision, receipt_commit, observed, drift_of(observed, self.ledger.snapshot))
+        return replace(
+            resolution,
+            decision=decision,
+            key=observed.receipt.execution_key if decision.readable else resolution.key,
+            error=None,
+            kept_commit=receipt_commit,
+            awaits_retry=needs_retry(observed) and not self._rules.retries,
+        )
 
     def _skip_without_values(self, unit: CheckedUnit, producers: _Producers) -> Resolution | None:
         """Apply `_resolve_forward_only` to a unit whose key is unknown. Return None if the unit is not skipped."""
@@ -513,38 +584,6 @@ class Resolver:
         if is_receipts_version or self._source.is_diverged(attempt_commit):
             return bool(self.is_older(name, attempt_commit))
         return False
-
-    def _resolve_forward_only(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
-        """Return the resolution of a forward-only unit that must not run, or None if `resolution` applies.
-
-        If the source has an older version, the unit is skipped and keeps its receipt. If nyl cannot tell which version
-        is older, a unit that would run is blocked.
-        """
-        receipt_commit = self._forward_only_commit(unit)
-        if receipt_commit is None:
-            return None
-        observed = self.ledger.observed_of(unit.name)
-        if observed is None or observed.receipt is None:
-            return None
-        # Skipping an up-to-date unit would change nothing, so avoid the comparison, which may fetch history.
-        if self._is_up_to_date(unit, resolution):
-            return None
-        is_older = self._is_older_than_executed(unit.name, receipt_commit, resolution.key)
-        would_run = resolution.status is DecisionStatus.READY and resolution.key is not None
-        # Without the receipt's history, as after a force push, both running and skipping the unit would be a guess.
-        if is_older is None and would_run:
-            return self._resolve_lost_history(unit.name, receipt_commit, observed)
-        if not is_older:
-            return None
-        decision = decide_kept(resolution.decision, receipt_commit, observed, drift_of(observed, self.ledger.snapshot))
-        return replace(
-            resolution,
-            decision=decision,
-            key=observed.receipt.execution_key if decision.readable else resolution.key,
-            error=None,
-            kept_commit=receipt_commit,
-            awaits_retry=needs_retry(observed) and not self._rules.retries,
-        )
 
     def _resolve_lost_history(self, name: str, receipt_commit: str, observed: ObservedUnit) -> Resolution:
         warning = lost_history_warning(self.ledger.snapshot.environment, name, receipt_commit, self._source.commit)
@@ -652,45 +691,6 @@ class Resolver:
         if method and dependency:
             return Retest(method, dependency)
         return None
-
-    def _incarnation_conflict(self, unit: CheckedUnit) -> str | None:
-        """Return why a former incarnation prevents the unit from starting, or None.
-
-        Both have one name, so the new unit would overwrite the record from which the old one is torn down.
-        """
-        recorded = self.ledger.desired_of(unit.name)
-        was_torn_down_by_dead_run = unit.name in self.ledger.takeover.removed
-        if was_torn_down_by_dead_run and unit.name in self.ledger.dropped:
-            return "a dead run tore it down; the next run creates it again"
-        if recorded is None or recorded.unit.uid is None:
-            return None
-        if (recorded.unit.api_version, recorded.unit.kind) != (unit.rendered.api_version, unit.rendered.kind):
-            return f"the former unit of this name, {with_article(recorded.unit.kind)}, is still recorded"
-        if recorded.lifecycle is LifecycleState.DELETING:
-            return "the former unit of this name is being deleted"
-        return None
-
-    def _resolve_held(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
-        """Resolve a held unit. It is compared with the state only to report a pending change."""
-        if why_blocked:
-            return Resolution(Decision(DecisionStatus.HELD, why_blocked))
-        unheld = self._compare_with_state(unit, producers)
-        would_run = unheld.status is DecisionStatus.READY and unheld.key is not None
-        reason = "a change is pending" if would_run else ""
-        return replace(unheld, decision=Decision(DecisionStatus.HELD, reason), error=None)
-
-    def _resolve_excluded(self, unit: CheckedUnit, producers: _Producers, why_blocked: str) -> Resolution:
-        """Treat a unit as held if its files exclude it from runs and it has work. Consumers read its last receipt."""
-        stop = Stop(Cause.HELD, excluded_by=self._source.exclusions[unit.name])
-        if why_blocked:
-            return Resolution(Decision(DecisionStatus.HELD, why_blocked, stop=stop))
-        included = self._compare_with_state(unit, producers)
-        # A current receipt does not rule out work, such as a drift repair.
-        if included.status is DecisionStatus.CURRENT:
-            included = self._apply_run_rules(unit, included)
-        if included.status is DecisionStatus.CURRENT:
-            return included
-        return replace(included, decision=Decision(DecisionStatus.HELD, "a change is pending", stop=stop), retest=None)
 
     def _compare_with_state(self, unit: CheckedUnit, producers: _Producers) -> Resolution:
         """Make the preliminary decision for a unit whose producers are all readable."""

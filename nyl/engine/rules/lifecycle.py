@@ -191,12 +191,12 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     assert deletion is not None
     # DECOMMISSION is `nyl teardown --all`. It sets `deletion.hold` (hold after the teardown) for each declared unit.
     is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
+    is_teardown_of_declared = deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared
     if deletion.reason in _CAUSED_BY_SOURCE:
         # The commit's removal still stands, so the teardown is pending again.
         pending = replace(deletion, teardown=TeardownProgress.PENDING, requested=None, hold=False)
         restored = replace(document, lifecycle=LifecycleState.DELETING, deletion=pending, hold=None)
-    elif deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared:
-        # `nyl teardown` was run on a declared unit.
+    elif is_teardown_of_declared:
         restored = mark_active(document)
     else:
         # `nyl teardown` was run on a tombstone. `mark_active` clears two fields that `mark_retained` would keep.

@@ -45,34 +45,34 @@ def _dependency_blocks(spec: Mapping[str, Any], directory: UnitDirectory) -> Lin
 def _remote_states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[Link]:
     if not directory.tree.remember("terraform-reads-state", _may_read_state):
         return []
-    reads = _states(spec, program, directory)["reads"]
+    reads = _module_facts(spec, program, directory)["reads"]
     return [Link(block, Location(file, line), state) for block, file, line, state in reads]
 
 
 def _own_state(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[str]:
-    state = _states(spec, program, directory)["own"]
+    state = _module_facts(spec, program, directory)["own"]
     return [] if state is None else [state]
 
 
 def _sensitive_outputs(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> list[str]:
-    return list(_states(spec, program, directory)["sensitive"])
+    return list(_module_facts(spec, program, directory)["sensitive"])
 
 
-def _states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> Any:
+def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> Any:
     project = directory.project
     # The cache records the reads from one tree, and not all the kinds of reads that Terragrunt's functions make.
     if project.tree is not directory.tree or spec.get("terragrunt"):
-        return _evaluate_states(spec, program, directory)
+        return _evaluate_module(spec, program, directory)
 
     def evaluate(tree: SourceTree) -> Any:
-        recorded = UnitDirectory(tree, directory.path, DeclaredSource(tree, project.directory))
-        return _evaluate_states(spec, program, recorded)
+        recording = UnitDirectory(tree, directory.path, DeclaredSource(tree, project.directory))
+        return _evaluate_module(spec, program, recording)
 
     key = [program, directory.path, project.directory, spec]
     return cached_by_reads(directory.tree, "terraform-states/2", key, evaluate)
 
 
-def _evaluate_states(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
+def _evaluate_module(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
     from nyl.units.terraform.discovery import RootModule, WrappedModule
 
     module = WrappedModule if spec.get("terragrunt") else RootModule

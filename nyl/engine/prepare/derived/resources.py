@@ -82,7 +82,8 @@ class ResourceEdges:
             if producer in self._required_producers(environment)[unit.name]:
                 unit = _with_followed_producer(environment, unit, producer, is_required=True)
             elif conflict := self._conflict(environment, unit.name, producer):
-                warnings.append(unlinked_warning(environment, unit.name, link, *conflict))
+                cause, fix = conflict
+                warnings.append(unlinked_warning(environment, unit.name, link, cause, fix))
             else:
                 unit = _with_followed_producer(environment, unit, producer, is_required=False)
         return unit, warnings
@@ -152,7 +153,7 @@ class ResourceEdges:
 
     def _local_conflict(self, environment: str, unit: str, producer: str) -> tuple[str, str] | None:
         cause = f"{unit} and {producer} would wait for each other"
-        if self._waits_anyway(environment, producer, unit):
+        if self._requires(environment, producer, unit):
             return cause, _BREAK_CYCLE
         # Links close the cycle, and keeping one of them would be a guess. If it is wrong, a failed reader blocks the
         # unit that it needs.
@@ -160,7 +161,7 @@ class ResourceEdges:
             return cause, _CHOOSE_ORDER
         return None
 
-    def _waits_anyway(self, environment: str, unit: str, other: str) -> bool:
+    def _requires(self, environment: str, unit: str, other: str) -> bool:
         """Return whether a unit waits for another one anyway, directly or through further units."""
         return other in reachable(unit, partial(self._required_local_producers, environment))
 
@@ -213,7 +214,7 @@ class ResourceEdges:
         if links is None:
             return required
         matched, _ = self._match(environment, self._rendering(environment).units[unit], links)
-        read = {other for other in _local_units(matched) if not self._waits_anyway(environment, other, unit)}
+        read = {other for other in _local_units(matched) if not self._requires(environment, other, unit)}
         return required | read
 
     def _find_required_environments(self, environment: str) -> set[str]:

@@ -52,7 +52,8 @@ def apply(function: Callable[..., Value], *arguments: Value) -> Value:
         result = _call_or_any(function, arguments)
         return either([result]) if isinstance(result, Choice) else result
     choices = [options(argument) for argument in arguments]
-    if math.prod(map(len, choices)) > max([_MAX_COMBINATIONS, *map(len, choices)]):
+    option_counts = [len(choice) for choice in choices]
+    if math.prod(option_counts) > max(_MAX_COMBINATIONS, *option_counts):
         return ANY
     return either([_call_or_any(function, combination) for combination in itertools.product(*choices)])
 
@@ -66,7 +67,9 @@ def _call_or_any(function: Callable[..., Value], arguments: Sequence[Value]) -> 
 
 def text(value: Value) -> str:
     """Convert a value to a string as an interpolation does."""
-    return value if isinstance(value, str) else str(value).lower() if isinstance(value, int) else ANY
+    if isinstance(value, str):
+        return value
+    return str(value).lower() if isinstance(value, int) else ANY
 
 
 def is_known(value: Value) -> TypeGuard[str]:
@@ -130,9 +133,22 @@ def lookup(collection: Value, key: Value, default: Value = FAILURE) -> Value:
 
 
 def _equal(left: Value, right: Value) -> bool:
-    if ANY in (left, right) or not (None in (left, right) or (is_known(left) and is_known(right))):
-        raise ValueError
-    return bool(left == right)
+    is_null_check = None in (left, right) and ANY not in (left, right)
+    if is_null_check or (is_known(left) and is_known(right)):
+        return bool(left == right)
+    raise ValueError
+
+
+def _and(left: Value, right: Value) -> Value:
+    if False in (left, right):
+        return False
+    return right if left is True else ANY
+
+
+def _or(left: Value, right: Value) -> Value:
+    if True in (left, right):
+        return True
+    return right if left is False else ANY
 
 
 def _format(template: str, *arguments: Value) -> str:
@@ -156,7 +172,7 @@ def _coalesce(*values: Value) -> Value:
     return present[0] if present and is_known(present[0]) else either(present)
 
 
-def _some_of(*collections: Value) -> Value:
+def _list_of_any_elements(*collections: Value) -> Value:
     return {ANY: either(map(any_element, collections))}
 
 
@@ -187,8 +203,8 @@ FUNCTIONS: Mapping[str, Callable[..., Value]] = {
     "==": _equal,
     "!=": lambda left, right: not _equal(left, right),
     "!": lambda value: not value if isinstance(value, bool) else ANY,
-    "&&": lambda left, right: False if False in (left, right) else right if left is True else ANY,
-    "||": lambda left, right: True if True in (left, right) else right if left is False else ANY,
+    "&&": _and,
+    "||": _or,
     "basename": _on_strings(lambda path: posixpath.basename(path.rstrip("/")).replace(CLONE, ANY)),
     "coalesce": _coalesce,
     "dirname": _on_strings(lambda path: posixpath.normpath(posixpath.dirname(path))),
@@ -211,6 +227,6 @@ FUNCTIONS: Mapping[str, Callable[..., Value]] = {
     "trimsuffix": _on_strings(str.removesuffix),
     "upper": str.upper,
     **dict.fromkeys(("nonsensitive", "pathexpand", "sensitive", "tomap"), lambda value: value),
-    **dict.fromkeys(("compact", "concat", "distinct", "reverse", "sort", "tolist", "values"), _some_of),
+    **dict.fromkeys(("compact", "concat", "distinct", "reverse", "sort", "tolist", "values"), _list_of_any_elements),
 }
 """Operators and functions by name, for use with `apply`. All others evaluate to `ANY`."""
