@@ -7,8 +7,9 @@ nyl calls a `KeyInputs` object when it computes a unit's key, and that object ha
 result is cached for each *resolved spec*: the spec in which references, such as `fromUnit`, are replaced by values.
 
 A spec without references is known from the start, so its program can run earlier, in parallel with others.
-`evaluate_in_job` and `evaluate_ahead` do that only to fill the cache. They ignore errors, because a failed program runs
-again when nyl computes the key, and its error is reported then.
+A plan of several environments calls `evaluate_in_job`, so that the others continue meanwhile. Otherwise,
+`evaluate_ahead` blocks until the programs end. Both only fill the cache. They ignore errors, because a failed program
+runs again when nyl computes the key, and its error is reported then.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -141,7 +142,7 @@ class KeyInputs(Struct, frozen=True):
             return
         ahead = self._evaluable_early(units)
         if len(ahead) <= 1:
-            return
+            return  # There is nothing to run in parallel.
         from concurrent.futures import ThreadPoolExecutor
 
         with ThreadPoolExecutor(concurrency) as pool:

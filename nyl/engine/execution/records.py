@@ -6,7 +6,8 @@ condition. In this module, `recorded` is the document that is already stored.
 * Before a unit starts, `desired_document` builds its desired document. `changes_of` says how its inputs have changed.
 * When the unit ends, `receipt_checkpoint` or `condition_checkpoint` builds its observed document.
 * A unit that does not run may still need a new desired document, for example after an edit of its `teardown` script.
-  `changed_without_running` decides that, and `step_warnings` warns if the new script may not match the deployment.
+  `changed_without_running` decides that from two documents, and `changes_record` first builds the new one.
+  `step_warnings` warns if the new script may not match the deployment.
 * `audit_details` summarizes the approvals, forced units and drift repairs for the transition commit.
 
 A spec or an output can contain the value of a GitHub secret. The document then also stores where that text is, its
@@ -108,7 +109,7 @@ def desired_document(
     assert resolution.inputs is not None
     rendered = unit.rendered
     recorded_uid = recorded.unit.uid if recorded else None
-    # A new incarnation must not inherit the resources or names of one that was torn down.
+    # After `nyl teardown --hold`, a document without a uid remains. The new unit must not inherit its claims or names.
     same_incarnation = recorded if recorded_uid else None
     identity = UnitIdentity(facts.environment, unit.name, recorded_uid or new_id(), rendered.api_version, rendered.kind)
     document = DesiredUnit(
@@ -133,9 +134,9 @@ def desired_document(
 
 
 def _is_equivalent(recorded: DesiredUnit, document: DesiredUnit) -> bool:
-    """Return whether two desired documents are equal, apart from their former names and secret ranges.
+    """Return whether two desired documents are equal, ignoring details that do not call for a new one.
 
-    `provenance` names the producer of each referenced value. The commit and run from which it was read are ignored too.
+    These are the former names, the secret ranges, and in `provenance`, the commit and run that a value was read from.
     """
     comparable = replace(recorded, provenance=document.provenance, former_names=document.former_names, secret_ranges={})
     if comparable != document:
@@ -222,7 +223,7 @@ def step_warnings(
     facts = RunFacts.dry_run(prepared.name, prepared.source)
     for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
-        # A warning means that the new files are unsafe, so only another change can replace the recorded document.
+        # Unsafe files never replace the document, so omit `step_files`. Another change, as to the spec, still does.
         keeps_recorded_commit = not changed_without_running(recorded, document)
         if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
             yield warning
@@ -294,7 +295,7 @@ def condition_checkpoint(
     teardown = recorded.teardown if recorded and work is Work.TEARDOWN else None
     claims = recorded.claims if recorded else {}
     observed = ObservedUnit(document.unit, receipt, condition, teardown, repair_of(recorded), claims=claims)
-    # A driver returns `Failed` only if it had no unreported effects. So only an uncertain unit sets `effects`.
+    # `effects` is set only for an uncertain unit, because a driver that returns `Failed` had no unreported effects.
     return Checkpoint(observed, effects=not isinstance(outcome, Failed), work=work)
 
 
@@ -345,14 +346,14 @@ def drift_repaired(ended: Mapping[str, Ended]) -> tuple[str, ...]:
 
 
 def approval_of(facts: RunFacts, decision: Decision) -> Data | None:
-    """Return the approval record of an execution or teardown, if it has one."""
+    """Return the record of the approval with which an execution or teardown starts, if it has one."""
     if decision.approval is None or facts.approver is None:
         return None
     return facts.approver.record(decision.approval.digest)
 
 
 def used_approval(facts: RunFacts, ended: Ended) -> Data | None:
-    """Like `approval_of`, but also record whether the approval covered only the plan's outline."""
+    """Like `approval_of`, for finished work. Also record whether the approval covered only the plan's outline."""
     record = approval_of(facts, ended.started.decision)
     by_outline = isinstance(ended.outcome, Succeeded | Removed) and ended.outcome.by_outline
     if record is not None and by_outline:
@@ -361,7 +362,7 @@ def used_approval(facts: RunFacts, ended: Ended) -> Data | None:
 
 
 def approvals_of(facts: RunFacts, decisions: Mapping[str, Decision]) -> dict[str, Data]:
-    """Return the approval records by unit."""
+    """Return `approval_of` for each approved unit."""
     records = {name: approval_of(facts, decision) for name, decision in decisions.items()}
     return {name: record for name, record in records.items() if record is not None}
 

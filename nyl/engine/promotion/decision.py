@@ -1,17 +1,18 @@
 """Choose the version that `nyl promote` copies from a source environment to a target, or refuse the promotion.
 
-A PromotionPath, or "path", connects the two, such as dev and prod. Here, a "state" is one of the source's versions. It
-*qualifies* if it has the attestations and soak time that the path requires (its "evidence"), and is not *rejected* by a
-failed test in the source or an earlier environment, or by a rollback in one of those or the target (the "stages").
+Suppose that a PromotionPath, or "path", leads from dev to prod. prod stores a *record* of each promotion, numbered by
+`sequence`. It has received v1 and then v2:
 
-The target stores a *record* of each promotion, numbered by `sequence`. Suppose that it has received v1 and then v2:
-
-* `nyl promote` selects the newest state that qualifies, such as v3.
+* `nyl promote` selects dev's newest version that *qualifies*, such as v3. That version has the *evidence* (attestations
+  and soak time) that the path requires, and is not *rejected* by a failed test or a rollback.
 * `--revision v1` *names* a version. It is a rollback, which *restores* the record of v1 and rejects v2. The next
   promotion must name its version too (`record.pauses`).
 * If no reconcile has deployed v2, that rollback only *withdraws* it, and the next promotion need not name a version.
 
-`decide` is the entry point. A `Search` answers its questions about the states and records.
+Tests count in dev and the environments before it, and rollbacks also in prod. Together, these are the "stages".
+
+`decide` is the entry point, and asks a `Search` about the versions and records. Throughout, `state` is one version of
+the source (a `SettledState`), and not nyl's state as a whole.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -143,13 +144,13 @@ class Search(Struct, frozen=True, dict=True):
 
     @cached_property
     def restored(self) -> PromotionRecord | None:
-        """The target's own record of the named version, if the request is a rollback or repeats the last one."""
+        """The earlier record that a rollback returns to, such as that of v1. None for any other request."""
         request = self.request
         previous = self.previous
         if not (request.names_state and previous and self.stages):
             return None
         if previous.rollback and request.selects(previous):
-            return previous
+            return previous  # The request repeats the last rollback.
         # A newer commit is not a rollback, and searching for its record would read all of them.
         if named_state := self.newest:
             is_older = self.stages.goes_back(named_state.settled.source_commit, previous.source_commit)
@@ -157,7 +158,7 @@ class Search(Struct, frozen=True, dict=True):
                 return None
         record = next(filter(request.selects, self.stages.records(self.path)), None)
         if record is None:
-            return None
+            return None  # The target has never received this version.
         is_rollback = self.goes_back(record.source_commit, self.states.named(record.state.desired_commit))
         return record if is_rollback else None
 
@@ -196,7 +197,7 @@ class Search(Struct, frozen=True, dict=True):
         # A source that deploys an older commit again must not roll the target back.
         if is_automatic and self.previous and self.goes_back(commit, state=None):
             return (f"it would move {self.path.to_environment} back from commit {self.previous.source_commit[:12]}",)
-        # Failed attestations are rejections, so `missing_evidence` must not list them a second time.
+        # The rejections include the failed attestations. `missing_evidence` must ignore those, or it would repeat them.
         already_reported = tuple(IgnoredAttestation(scope, name, reason="") for scope, name in failures(state))
         requirements = replace(self.requirements, ignored=already_reported)
         reasons = [describe_rejection(rejection, source, commit) for rejection in self.blocking(self.rejections(state))]
@@ -249,6 +250,7 @@ class Search(Struct, frozen=True, dict=True):
         """Return whether a commit is older than that of the `previous` promotion.
 
         Git ancestry decides if it can. Otherwise, the commit's `state` must have settled before the promoted one.
+        With `state=None`, only ancestry counts.
         """
         if self.previous is None:
             return False
@@ -259,7 +261,7 @@ class Search(Struct, frozen=True, dict=True):
         return promoted is not None and _settled_before(state, promoted)
 
     def source_rollback(self, state: SettledState) -> str:
-        """Return a message if the source has gone back from a state or reverted part of it, or an empty string."""
+        """Return a message if the source has *undone* a state, by going back or reverting part of it. Empty if not."""
         if self.stages is None:
             return ""
         earlier: list[SettledState] = []
@@ -279,7 +281,8 @@ class Search(Struct, frozen=True, dict=True):
             yield from (state for state in self.states if state.settled.source_commit.startswith(request.revision))
         else:
             for state in self._recent():
-                # Once the source has left the promoted state, the result is a refusal instead of "unchanged".
+                # Skip the promoted state once the source has moved on. If nothing newer qualifies, `nyl promote` then
+                # fails instead of reporting "unchanged".
                 was_promoted = record is not None and record.state.desired_commit == state.desired_commit
                 if not was_promoted or state is self.states.current:
                     yield state
@@ -494,9 +497,10 @@ def _code_and_fix(search: Search, state: SettledState, choose_another: str) -> t
         return Code.PROMOTE_ROLLBACK, fix
     if blocking := search.blocking(search.rejections(state)):
         failed_in_source = all(isinstance(each, FailedAttestation) and each.environment == source for each in blocking)
-        can_retest = failed_in_source and state.ended_at is None
+        can_retest = failed_in_source and state.ended_at is None  # The source still runs this version unchanged.
         first_fix = retest_fix(source, state, blocking) if can_retest else choose_another
         return _rejection_code(blocking), Sentence(first_fix, "; ", _override_fix(search, commit))
+    # Nothing rejects the state, so it lacks attestations, was undone, or needs more soak time.
     if search.requirements.level is EvidenceLevel.ATTESTED and not state.declared:
         fix = Sentence(f"reconcile {source} at a commit that declares attestations, or ", choose_another)
     elif state.ended_at is not None:  # The source has changed or drifted since it settled.

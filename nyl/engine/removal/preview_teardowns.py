@@ -74,7 +74,7 @@ class PreviewTeardowns(Struct, dict=True):
     complete_removal: CommandLine | None = None
     """The running command, such as `nyl preview down`, if it must leave no resources behind.
 
-    A fix repeats it. Other runs release a unit that would be `doubtful`.
+    An error's fix tells the user to repeat this command. With None, a unit that looks shared is always released.
     """
     doubtful: dict[str, NylError] = {}
     """Command -> its error, if its resources look shared but may be the preview's own. Only with `complete_removal`."""
@@ -86,7 +86,8 @@ class PreviewTeardowns(Struct, dict=True):
     def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
         """Return whether a Command must be released, because all its candidates may delete others' resources.
 
-        A release is reported with a warning. A `doubtful` unit is not released, and `read` returns its error.
+        `document` is the recorded one. This call also warns about a release, and stores `observed` for `read`. If the
+        resources may be the preview's after all, it adds the unit to `doubtful` and returns False.
         """
         name = document.unit.name
         self._observed[name] = observed
@@ -113,7 +114,10 @@ class PreviewTeardowns(Struct, dict=True):
         return True
 
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
-        """Load the files of all teardowns of these units, after `is_shared` has checked them."""
+        """Load the files of all teardowns of these units, after `is_shared` has checked them.
+
+        Returns each unit or its error, such as that in `doubtful`. A Command's candidates are kept for `tear_down`.
+        """
         found: dict[str, RecordedUnit | NylError] = {}
         for document in documents:
             name = document.unit.name
@@ -155,7 +159,7 @@ class PreviewTeardowns(Struct, dict=True):
             problem = f"the teardown of commit {candidate.unit.document.source_commit[:12]} failed"
             if candidate.must_succeed:
                 message = f"{problem}, so its resources may remain: {outcome.message}"
-                # `started` keeps the unit's teardown in progress, even if this candidate failed before its first step.
+                # Report the unit's teardown as started, even if this candidate failed before its first step.
                 failure = replace(outcome, message=message, started=True)
             else:
                 leftovers.append(f"{problem}: {outcome.message}")
@@ -203,7 +207,7 @@ class PreviewTeardowns(Struct, dict=True):
             "commit, and run ",
             preview_command("down", unit.environment).with_options(source="HEAD"),
             "; if they are shared, run ",
-            # This repeats --source. Without it, a unit whose claims are only in that commit would be released too.
+            # Keep the running command's --source. Otherwise, units with claims only in that commit are released too.
             self.complete_removal.with_options(allow_incomplete=True),
         )
         return NylError(Code.TEARDOWN_INCOMPLETE, message, fix)
@@ -219,7 +223,8 @@ class PreviewTeardowns(Struct, dict=True):
 
     def _reason_to_skip(self, candidate: DesiredUnit, recorded: DesiredUnit) -> str | None:
         """Return why a candidate may delete another environment's resources. `recorded` is the unit's document."""
-        # Claims need no guess. `ClaimGuard` refuses any that a declared environment has, even if not yet recorded.
+        # With claims, no guess is needed. `ClaimGuard` refuses the teardown if a declared environment claims the same
+        # resource, even if that environment has not recorded its claim yet.
         if "claims" in candidate.spec:
             return None
         teardown = self._teardown_with_files(candidate, recorded.unit)
@@ -238,7 +243,7 @@ class PreviewTeardowns(Struct, dict=True):
     def _teardown_with_files(
         self, candidate: DesiredUnit, unit: UnitIdentity, *, follows_imports: bool = False
     ) -> Teardown:
-        """Return the text for the guess: a candidate's spec, and the lines of its files that may read a variable."""
+        """Return the text that nyl guesses from: a candidate's spec, and its files' lines that may read a variable."""
         script = DeployedScript(replace(candidate, unit=unit), self._observed[unit.name])
         files = self._named_files(candidate, follows_imports=follows_imports)
         return Teardown(script, files.command_lines, files.step_lines)

@@ -128,7 +128,10 @@ class Resolution(Struct, frozen=True):
     references: Mapping[str, Any] = {}
     """The values of the unit's references, by pointer."""
     kept_commit: str | None = None
-    """For a forward-only unit that is skipped, the commit of its receipt. Its desired document is kept too."""
+    """For a forward-only unit that is skipped, the commit of its receipt. Its desired document is kept too.
+
+    It is also set while such a unit still waits for a producer in its own environment.
+    """
     awaits_retry: bool = False
     """Whether a skipped unit has a failure that needs `nyl recover --retry` before it can run again."""
     retest: Retest | None = None
@@ -351,9 +354,11 @@ class Resolver:
         # A dependency with `rerun: true` can run again with the same key, as for a drift repair. `_decide` detects that
         # by comparing the dependency's run ID, which is not part of the key, with the ID in this unit's receipt.
         inputs = with_dependency_runs(inputs, spec, lambda address: receipts.get(address.seen_from(environment)))
+
         # The unit keeps its receipt's key if only unused files differ. A unit that is unsafe to repeat also keeps it
         # if outputs were only marked as `sensitive`.
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
+
         # The unit also runs again after a "followed" producer, whose resources it reads, as through a remote state.
         followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
         inputs = with_followed_runs(inputs, key, receipt, followed)
@@ -378,6 +383,8 @@ class Resolver:
             # That resolution has no spec, which the unit's provisional plan needs, so take only its decision.
             return replace(resolution, decision=skipped_or_blocked.decision)
         return skipped_or_blocked
+
+    # The helpers of `advance`
 
     def _unblock_consumers(self, name: str) -> list[CheckedUnit]:
         """Return the consumers that waited only for this unit, if its receipt is now readable."""
@@ -410,6 +417,8 @@ class Resolver:
             return
         if self._reviewer:
             self._early_reviews[unit.name, evaluation.key] = self._reviewer(unit, evaluation.key, evaluation.references)
+
+    # One unit, and the cases in which it cannot run
 
     def _resolve(self, unit: CheckedUnit) -> Resolution:
         """Resolve one unit. Its producers must have been resolved before it."""
@@ -503,6 +512,8 @@ class Resolver:
         decision = decide_blocked(why_blocked, self.ledger.observed_of(unit.name), cause)
         return Resolution(decision, producers=producers)
 
+    # Forward-only units (step 3)
+
     def _resolve_forward_only(self, unit: CheckedUnit, resolution: Resolution) -> Resolution | None:
         """Return the resolution of a forward-only unit that must not run, or None if `resolution` applies.
 
@@ -546,7 +557,7 @@ class Resolver:
             waiting = self._resolve_waiting(unit, same_environment, _why_unavailable(same_environment))
             return replace(waiting, kept_commit=receipt_commit)
         self.ledger.settle(unit.name, key=None)
-        # `_compare_with_state` cannot decide without the values, so pass a placeholder for the skip to override.
+        # Without values there is no preliminary decision. `_resolve_forward_only` replaces this BLOCKED placeholder.
         without_key = Resolution(Decision(DecisionStatus.BLOCKED), producers=same_environment)
         return self._resolve_forward_only(unit, without_key)
 
@@ -600,6 +611,8 @@ class Resolver:
         if self._due_retest(unit, is_unattended=True) is not None:
             return False
         return not self._source.changes_record(unit, resolution)
+
+    # Options, approvals and retests (step 4)
 
     def _apply_run_rules(self, unit: CheckedUnit, resolution: Resolution) -> Resolution:
         """Apply the run's options, the unit's approvals and the reviewed plan to a preliminary decision."""
@@ -692,6 +705,8 @@ class Resolver:
             return Retest(method, dependency)
         return None
 
+    # The execution key and the preliminary decision (steps 1 and 2)
+
     def _compare_with_state(self, unit: CheckedUnit, producers: _Producers) -> Resolution:
         """Make the preliminary decision for a unit whose producers are all readable."""
         evaluation = self._early_evaluations.get(unit.name) or self._evaluate(unit, producers)
@@ -778,6 +793,8 @@ class Resolver:
         result = self.compute_key(unit, spec, inputs, receipts)
         return _Evaluation(recovery, result.key, result.spec, result.inputs, provenance, completion.readiness, values)
 
+    # Producers' receipts
+
     def _producers(self, unit: CheckedUnit) -> dict[UnitAddress, ProducerReceipt | Unavailable]:
         """Return the receipt of each of a unit's producers, or why the unit cannot read it."""
         found: dict[UnitAddress, ProducerReceipt | Unavailable] = {}
@@ -860,7 +877,8 @@ def _unavailable(producers: _Producers) -> list[Unavailable]:
 
 
 def _has_unmet_attestation(producer: Unavailable) -> bool:
-    # Only two functions add warnings. `_require_attestations` leaves `fix` empty, and `_with_fix_as_warning` needs it.
+    # A warning comes from `_with_fix_as_warning` if the producer has a `fix`. Otherwise, it can only come from
+    # `_require_attestations`, which warns about each unmet attestation.
     return bool(producer.warnings) and not producer.fix
 
 

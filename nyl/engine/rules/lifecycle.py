@@ -189,7 +189,8 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     """Return a document as it was before its teardown was requested or started. A hold is kept."""
     deletion = document.deletion
     assert deletion is not None
-    # DECOMMISSION is `nyl teardown --all`. It sets `deletion.hold` (hold after the teardown) for each declared unit.
+    # A declared unit's teardown has the reason REPLACE, or with `nyl teardown --all`, DECOMMISSION and `deletion.hold`.
+    # That flag asks for a hold after the teardown, whereas `document.hold` is a hold that is already in force.
     is_decommission_of_declared = deletion.reason is DeletionReason.DECOMMISSION and deletion.hold
     is_teardown_of_declared = deletion.reason is DeletionReason.REPLACE or is_decommission_of_declared
     if deletion.reason in _CAUSED_BY_SOURCE:
@@ -199,7 +200,7 @@ def without_teardown(document: DesiredUnit) -> DesiredUnit:
     elif is_teardown_of_declared:
         restored = mark_active(document)
     else:
-        # `nyl teardown` was run on a tombstone. `mark_active` clears two fields that `mark_retained` would keep.
+        # `nyl teardown` was run on a tombstone. `mark_active` clears `hold` and `twin`, which `mark_retained` keeps.
         restored = mark_retained(mark_active(document), document.spared_since)
     return apply_hold(restored, document.hold) if document.hold else restored
 

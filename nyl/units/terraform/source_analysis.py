@@ -59,8 +59,10 @@ def _sensitive_outputs(spec: Mapping[str, Any], program: str, directory: UnitDir
 
 
 def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> Any:
+    """Return a module's `own` state, the states that it `reads` and its `sensitive` outputs, as cacheable JSON data."""
     project = directory.project
-    # The cache records the reads from one tree, and not all the kinds of reads that Terragrunt's functions make.
+    # A cached result is reused while the files that were read are unchanged. The cache would miss the reads from a
+    # second tree, and some of those by Terragrunt's functions, so these modules are always evaluated.
     if project.tree is not directory.tree or spec.get("terragrunt"):
         return _evaluate_module(spec, program, directory)
 

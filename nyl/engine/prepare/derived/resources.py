@@ -46,6 +46,7 @@ class ResourceEdges:
         self._directories = DirectoryEdges(sources)
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
+        # Each of these is the `_find_` method of the same name, with its results cached.
         self._links = cache(self._find_links)
         self._units_by_resource = cache(self._find_units_by_resource)
         self._sensitive_outputs = cache(self._find_sensitive_outputs)
@@ -123,8 +124,8 @@ class ResourceEdges:
     def _unmatched_warnings(
         self, environment: str, unit: RenderedUnit, matched: Mapping[UnitAddress, Link], links: Sequence[Link]
     ) -> Iterator[Diagnostic]:
-        # The warning advises adding the producer to `dependsOn` with `rerun`. It is omitted once there are as many
-        # such entries, apart from those of matched links, as unmatched resources.
+        # The warning advises adding the producer to `dependsOn` with `rerun`. nyl cannot tell which entry is for which
+        # link, so it counts: two entries that no matched link explains silence the warnings for two resources.
         manual_producers = _producers_with_rerun_field(environment, unit) - matched.keys()
         unmatched_resources = {link.target or link.name for link in links}
         if len(manual_producers) >= len(unmatched_resources):
@@ -139,11 +140,14 @@ class ResourceEdges:
             yield unlinked_warning(environment, unit.name, link, cause, _WRITE_ENTRY)
 
     def _conflict(self, environment: str, unit: str, producer: UnitAddress) -> tuple[str, str] | None:
-        """Return why a unit cannot wait for a producer and the fix, or None if it can."""
+        """Return the cause and the fix if a unit cannot wait for a producer, or None if it can.
+
+        For example, a unit of `dev` cannot wait for one of `prod` if `prod` deploys later, or waits for `dev`.
+        """
         if producer.environment is None:
             return self._local_conflict(environment, unit, producer.unit)
         if producer.environment in self._required_environments(environment):
-            return None
+            return None  # The environment already waits for that one.
         upstream = reachable(producer.environment, self._possible_environments)
         if later := sorted(other for other in upstream if self._has_later_stage(other, environment)):
             return f"the stage of {later[0]} comes after that of {environment}", _REORDER_STAGES
@@ -155,14 +159,14 @@ class ResourceEdges:
         cause = f"{unit} and {producer} would wait for each other"
         if self._requires(environment, producer, unit):
             return cause, _BREAK_CYCLE
-        # Links close the cycle, and keeping one of them would be a guess. If it is wrong, a failed reader blocks the
-        # unit that it needs.
+        # Suppose that `a` and `b` read each other's state. Neither link is kept, because choosing one would be a guess.
+        # If `b` must run first but waited for `a`, then `a` would fail and block `b`.
         if unit in reachable(producer, partial(self._possible_local_producers, environment)):
             return cause, _CHOOSE_ORDER
         return None
 
     def _requires(self, environment: str, unit: str, other: str) -> bool:
-        """Return whether a unit waits for another one anyway, directly or through further units."""
+        """Return whether a unit waits for another one even without links, directly or through further units."""
         return other in reachable(unit, partial(self._required_local_producers, environment))
 
     def _required_local_producers(self, environment: str, unit: str) -> set[str]:
@@ -208,7 +212,7 @@ class ResourceEdges:
         return {name: named_producers(environment, unit, driver_of(unit)) for name, unit in expanded.units.items()}
 
     def _find_possible_local_producers(self, environment: str, unit: str) -> set[str]:
-        """Return a unit's required local producers, and its links' local owners unless they wait for it anyway."""
+        """Return a unit's required local producers, and its links' local owners unless those require the unit."""
         required = self._required_local_producers(environment, unit)
         links = self._links(environment).get(unit)
         if links is None:
@@ -231,6 +235,7 @@ class ResourceEdges:
         return self._required_environments(environment) | in_order
 
     def _rendering(self, name: str) -> Rendering:
+        """Return an environment's units as `add` received them, or else render them. An unknown one has no units."""
         if name not in self._environments:
             return Rendering({})
         if name not in self._renderings:

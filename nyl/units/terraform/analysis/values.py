@@ -1,5 +1,8 @@
 """Partially known Terraform values, and the built-in functions that are commonly used to build paths.
 
+nyl evaluates `file("${var.stage}.json")` without running Terraform, to find the files that a module reads. The path is
+`ANY + ".json"` if the variable is unknown, or a `Choice` of `dev.json` and `prod.json` if it is `dev` or `prod`.
+
 A value is JSON-like data that describes everything an expression can evaluate to:
 
 * `ANY` is an unknown value. Inside a string it stands for unknown text.
@@ -41,7 +44,7 @@ def options(value: Value) -> tuple[Value, ...]:
 
 
 def either(values: Iterable[Value]) -> Value:
-    """Return a value that may be any of the given ones."""
+    """Return a value that may be any of the given ones. Strings are merged if equal, and other values if identical."""
     unique = {item if isinstance(item, str) else id(item): item for value in values for item in options(value)}
     return next(iter(unique.values())) if len(unique) == 1 else Choice(tuple(unique.values()))
 
@@ -50,9 +53,10 @@ def apply(function: Callable[..., Value], *arguments: Value) -> Value:
     """Call a function with every combination of alternatives. Arguments that it cannot handle yield `ANY`."""
     if Choice not in map(type, arguments):
         result = _call_or_any(function, arguments)
-        return either([result]) if isinstance(result, Choice) else result
+        return either([result]) if isinstance(result, Choice) else result  # `either` unwraps a single option.
     choices = [options(argument) for argument in arguments]
     option_counts = [len(choice) for choice in choices]
+    # The limit applies only to combinations of several choices. A single choice may have any size.
     if math.prod(option_counts) > max(_MAX_COMBINATIONS, *option_counts):
         return ANY
     return either([_call_or_any(function, combination) for combination in itertools.product(*choices)])
@@ -103,6 +107,7 @@ def make_map(pairs: Iterable[tuple[Value, Value]]) -> dict[str, Value]:
     candidates: dict[str, list[Value]] = {}
     for key, value in pairs:
         for option in options(key):
+            # If the key is `a` or `b`, neither is certain to exist. The suffix `ANY` marks both as uncertain.
             name = text(option) + (ANY if isinstance(key, Choice) else "")
             if is_known(name):
                 candidates[name] = [value]
@@ -133,6 +138,7 @@ def lookup(collection: Value, key: Value, default: Value = FAILURE) -> Value:
 
 
 def _equal(left: Value, right: Value) -> bool:
+    """Compare two known strings, or a value with null. Otherwise raise ValueError, which `apply` turns into `ANY`."""
     is_null_check = None in (left, right) and ANY not in (left, right)
     if is_null_check or (is_known(left) and is_known(right)):
         return bool(left == right)
@@ -152,7 +158,7 @@ def _or(left: Value, right: Value) -> Value:
 
 
 def _format(template: str, *arguments: Value) -> str:
-    if ANY in template or "[" in template:
+    if ANY in template or "[" in template:  # `%[2]s` selects an argument by its position.
         return ANY
     remaining = list(arguments)
 
