@@ -11,7 +11,7 @@ from nyl.core.diagnostics import NylError
 
 _BAD_IN_REF = re.compile(r"[\x00-\x20\x7f~^:?*\[\\]|\.\.|@\{|//|/\.|\.lock(?:/|$)|^[./]|[./]$")
 _CREDENTIALS = re.compile(r"\b([a-z][a-z0-9+.-]*://)[^/@\s]+@", re.IGNORECASE)
-_SCP = re.compile(r"(?:[A-Za-z0-9._-]+@)?\[?[A-Za-z0-9.:_-]+\]?:(?!:)")
+_SCP_HOST = re.compile(r"(?:[A-Za-z0-9._-]+@)?\[?[A-Za-z0-9.:_-]+\]?:(?!:)")
 _SCHEMES = frozenset({"https", "http", "ssh", "git", "file"})
 
 _OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
@@ -66,7 +66,9 @@ def without_credentials(text: str) -> str:
 
 def is_local(url: str) -> bool:
     """Check whether a URL refers to a local directory."""
-    return url.startswith("file://") or ("://" not in url and not (_SCP.match(url) and not url.startswith(("/", "."))))
+    if "://" in url:
+        return url.startswith("file://")
+    return url.startswith(("/", ".")) or not _SCP_HOST.match(url)
 
 
 def parse_push(lines: bytes) -> tuple[PushedRef, ...]:

@@ -136,9 +136,9 @@ def matching(refs: Mapping[str, str], patterns: Sequence[str]) -> dict[str, str]
     """Return the refs that match any of the patterns."""
     names = set(patterns)
     prefixes = tuple(pattern[:-1] for pattern in patterns if pattern.endswith("*"))
-    others = [pattern for pattern in patterns if "*" in pattern[:-1]]
+    inner_wildcards = [pattern for pattern in patterns if "*" in pattern[:-1]]
     return {
         ref: oid
         for ref, oid in refs.items()
-        if ref in names or ref.startswith(prefixes) or any(matches(ref, pattern) for pattern in others)
+        if ref in names or ref.startswith(prefixes) or any(matches(ref, pattern) for pattern in inner_wildcards)
     }

@@ -103,7 +103,8 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
                 next_wait = max(next_wait, _MINIMUM_LEASE_WAIT)
             # The holds were not sent. Try again with a wait, unless none is allowed or this attempt had the same wait.
             has_already_waited = next_wait == wait
-            if has_already_waited or next_wait <= timedelta(0):
+            may_wait = next_wait > timedelta(0)
+            if has_already_waited or not may_wait:
                 raise
             wait = next_wait
     return operate_after_import(workspace, replace(operation, wait_lease=wait), request.state_change)

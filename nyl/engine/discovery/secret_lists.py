@@ -50,7 +50,7 @@ def secret_list_warnings(tree: SourceTree, variables: Iterable[JobVariable]) -> 
         name_by_job = {job: name for name, job in _fields(workflow, "jobs").items()}
         # A reusable workflow declares the secrets that its caller passes, and their real names are not in this file.
         caller_secrets = {name.lower() for name in _fields(workflow, "on", "workflow_call", "secrets")}
-        for job, group in _groups_by_job(list(in_file), jobs=list(name_by_job)):
+        for job, group in _split_by_job(list(in_file), jobs=list(name_by_job)):
             if toml := "".join(_toml_lists(group, caller_secrets)):
                 description = _describe_job(name_by_job[job], job) if job else ""
                 headings_by_toml.setdefault(toml, []).append(f"{group[0].location}{description}")
@@ -79,15 +79,15 @@ def _describe_job(name: str, job: yaml.Node) -> str:
     return f", job {name}"
 
 
-def _groups_by_job(
+def _split_by_job(
     variables: list[JobVariable], jobs: Sequence[yaml.Node]
 ) -> Iterator[tuple[yaml.Node | None, list[JobVariable]]]:
     """Yield the variables of each list with their job. The job is None in a file without jobs, such as an action."""
     if not jobs:
-        yield from ((None, group) for group in _with_conflicts_apart(variables))
+        yield from ((None, group) for group in _split_by_variable(variables))
         return
     for job, in_job in _variables_by_block(variables, jobs).items():
-        for group in _without_conflicts(in_job, job):
+        for group in _split_by_step(in_job, job):
             yield job, group
 
 
@@ -104,26 +104,26 @@ def _variables_by_block(
     return by_block
 
 
-def _without_conflicts(variables: list[JobVariable], block: yaml.Node) -> Iterator[list[JobVariable]]:
+def _split_by_step(variables: list[JobVariable], block: yaml.Node) -> Iterator[list[JobVariable]]:
     """Divide the variables of a job or step, so that no list mixes the secrets of two environments."""
-    if not _conflicting(variables):
+    if not _conflicting_names(variables):
         yield variables
     elif steps := _steps(block):
         # One job may deploy several environments. Each step then gets a list, whose heading still names the job.
         for step, in_step in _variables_by_block(variables, steps).items():
-            yield from _without_conflicts(in_step, step)
+            yield from _split_by_step(in_step, step)
     else:
-        yield from _with_conflicts_apart(variables)
+        yield from _split_by_variable(variables)
 
 
-def _with_conflicts_apart(variables: Sequence[JobVariable]) -> Iterator[list[JobVariable]]:
+def _split_by_variable(variables: Sequence[JobVariable]) -> Iterator[list[JobVariable]]:
     """Yield the variables without a conflict as one group, and each other variable as a group of its own."""
-    conflicting = _conflicting(variables)
+    conflicting = _conflicting_names(variables)
     yield [each for each in variables if each.exported_name not in conflicting]
     yield from ([each] for each in variables if each.exported_name in conflicting)
 
 
-def _conflicting(variables: Sequence[JobVariable]) -> set[str]:
+def _conflicting_names(variables: Sequence[JobVariable]) -> set[str]:
     """Return the names that are set from several sources. GitHub ignores the case of a source's name."""
     sources = {(each.exported_name, each.source.lower()) for each in variables if each.source}
     counts = Counter(name for name, _ in sources)

@@ -157,9 +157,7 @@ def template_problems(
         teardown_problems = [_missing_claims_error(unit) for unit in unclaimed]
     else:
         # Many correct scripts also run in a declared environment, so only `nyl preview up` warns about such a script.
-        is_real_preview = bool(name)
-        environments = project.declared.values() if is_real_preview else ()
-        also_deployed_in = {unit.name: each.name for each in environments for unit in project.selected(each)}
+        also_deployed_in = _declared_environment_by_unit(project) if name else {}
         teardown_problems = list(_sharing_warnings(unclaimed, check.units[second_name], also_deployed_in))
     input_problems = check_inputs(first, units)
     return _about(template, [*input_problems, *claim_conflicts, *teardown_problems])
@@ -175,11 +173,15 @@ def sample_preview(template: EnvironmentTemplate, name: str) -> Environment:
     return replace(build_preview(name, template.labels, template.spec, template.location), template=template.name)
 
 
-def _names_to_render(template: EnvironmentTemplate, name: str | None) -> tuple[str, str]:
+def _names_to_render(template: EnvironmentTemplate, real_name: str | None) -> tuple[str, str]:
     first, second = sample_names(template)
-    if name and name != first:
-        return name, first
+    if real_name and real_name != first:
+        return real_name, first
     return first, second
+
+
+def _declared_environment_by_unit(project: Project) -> dict[str, str]:
+    return {unit.name: each.name for each in project.declared.values() for unit in project.selected(each)}
 
 
 def _claim_conflicts(
@@ -210,7 +212,8 @@ def _target_problem(
         message = f"`spec.target` refers to unknown DeploymentTarget {target}."
         fix = suggest(target, declared, "DeploymentTarget")
         return Diagnostic(Code.TARGET_UNKNOWN, message, fix, location=template.location)
-    on_default_branch = () if name in sample_names(template) else _default_branch_projects(workspace)
+    is_real_preview = name not in sample_names(template)
+    on_default_branch = _default_branch_projects(workspace) if is_real_preview else ()
     if name in declared or any(name in each.kubernetes.target_names() for each in on_default_branch):
         return Diagnostic(
             Code.PREVIEW_INVALID, f"The name {name} belongs to a DeploymentTarget.", "choose another name"

@@ -46,16 +46,21 @@ def _status(states: States, path: PromotionPath, revision: str | None) -> Promot
             status = replace(status, record=summarize_record(record, snapshot, environment))
         if revision:
             return status
-        # A promotion that was recorded after the rollback is reported as usual.
-        is_paused = snapshot.pause is not None and snapshot.promotion_sequence <= snapshot.pause.promotion_sequence
+        is_paused = _is_paused_since_last_promotion(snapshot)
         if record and not is_paused and not is_applied(record, snapshot, environment):
             status = _advise_reconcile(status, path, record, snapshot)
         search = _search(states, path, snapshot)
-        if record and status.command:
+        advises_reconcile = bool(status.command)
+        if record and advises_reconcile:
             status = _warn_if_rejected(status, search, record)
         return _with_pending(status, search, is_paused=is_paused)
     except NylError as error:
         return replace(status, detail=f"Cannot check for pending promotions. {error.diagnostic.message}")
+
+
+def _is_paused_since_last_promotion(target: StateSnapshot) -> bool:
+    """Return whether a rollback has paused the environment, and no promotion has been recorded since."""
+    return target.pause is not None and target.promotion_sequence <= target.pause.promotion_sequence
 
 
 def _advise_reconcile(
@@ -82,7 +87,8 @@ def _search(states: States, path: PromotionPath, target: StateSnapshot) -> Searc
 
 def _warn_if_rejected(status: PromotionStatus, search: Search, record: PromotionRecord) -> PromotionStatus:
     """Remove the advice to reconcile if a later failure or rollback would stop that reconcile."""
-    for notice in rejection_notice(search, record, Severity.WARNING):
+    notices = rejection_notice(search, record, Severity.WARNING)  # at most one
+    for notice in notices:
         advice = f"{notice.fix[0].upper()}{notice.fix[1:]}."
         status = replace(status, command="", warnings=(*status.warnings, notice.message, advice))
     return status
@@ -108,8 +114,9 @@ def summarize_record(record: PromotionRecord, target: StateSnapshot, environment
 
 def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -> PromotionStatus:
     """Add the source's unpromoted versions. The newest can be `waiting` while an older one is `ready`."""
-    if search.states.current is None:
-        status = replace(status, detail=unsettled_reason(search.states))
+    source_versions = search.states
+    if source_versions.current is None:
+        status = replace(status, detail=unsettled_reason(source_versions))
     newest = search.newest
     if newest is None or search.is_promoted(newest):
         return status
@@ -128,5 +135,5 @@ def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -
     return replace(status, ready=_pending(ready), command=Sentence(command("promote", path=status.path)))
 
 
-def _pending(state: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
-    return PendingPromotion(state.settled.source_commit, state.desired_commit, waits_for)
+def _pending(version: SettledState, waits_for: tuple[str, ...] = ()) -> PendingPromotion:
+    return PendingPromotion(version.settled.source_commit, version.desired_commit, waits_for)

@@ -234,13 +234,13 @@ class LifecycleWork(Struct):
 
     def settle_again(self, ledger: Ledger, outcome: RunOutcome) -> None:
         """Repeat `settle` after another writer has changed the state. Units that this run started or imported stay."""
-        kept = {*outcome.dispatched, *ledger.takeover.touched}
-        undo_settlement(ledger, self.settlement, kept)
+        started_or_imported = {*outcome.dispatched, *ledger.takeover.touched}
+        undo_settlement(ledger, self.settlement, started_or_imported)
         record = self.record
         # The newer state may have a hold on a unit that this run changed without a teardown, so those changes are
         # undone and decided again. `unused` units were dropped because they never ran, and `heirs` got new producers.
         changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
-        for name in changed_without_teardown - kept:
+        for name in changed_without_teardown - started_or_imported:
             ledger.dropped.discard(name)
             ledger.desired.pop(name, None)
         # Finished teardowns are not decided again, so the report would lose these details of them.
@@ -341,7 +341,8 @@ class Teardowns:
             if not is_done:
                 self._offer(name, unblocked)
                 return unblocked
-        for producer in self._graph.complete(name, removed=name in self.ledger.dropped):
+        no_longer_waiting = self._graph.complete(name, removed=name in self.ledger.dropped)
+        for producer in no_longer_waiting:
             if self._is_selected(producer):
                 self._unblock(producer, unblocked)
         return unblocked
@@ -359,7 +360,7 @@ class Teardowns:
         decided = self.record.decisions[name]
         observed = self.ledger.observed_of(name)
         receipt = self.ledger.facts_of(name)
-        order = driver_options(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
+        options = driver_options(document, observed, allow_incomplete=self.work.permissions.allow_incomplete)
         loaded = replace(
             recorded, is_partly_removed=is_partly_removed(document, observed), current=self._current_directories[name]
         )
@@ -370,7 +371,7 @@ class Teardowns:
             document = mark_in_progress(document)
         decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
         allowed = allowed_change(decided.approval, decided.limit)
-        tear_down = partial(self.work.run, loaded, document, receipt, order, allowed)
+        tear_down = partial(self.work.run, loaded, document, receipt, options, allowed)
         return Started(self.work.facts.environment, recorded.unit, document, decision, tear_down)
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
@@ -438,12 +439,12 @@ class Teardowns:
         needs = current_needs(self.ledger, self.work.declared_needs(), leaving, identify)
         self._retention = Retention(self.ledger.recorded, self.work.kinds)
         needs = self._retention.with_indirect_needs(needs)
-        order = teardown_order(needs)
+        consumers_first = teardown_order(needs)
         self._graph = LeavingGraph(needs, leaving)
-        self._producers_protected_by = self._find_protected_producers(needs, order, leaving)
+        self._producers_protected_by = self._find_protected_producers(needs, consumers_first, leaving)
         self._protectors_of = self._find_protectors(needs)
         unfinished: _Unfinished = {}
-        for name in order:
+        for name in consumers_first:
             if name not in leaving:
                 continue
             is_done = self._decide_unit(name, unfinished)
@@ -569,16 +570,16 @@ class Teardowns:
         if self._never_ran(name, document):
             return LeavingEffect.RELEASE
         effect = self.work.kinds.leaving_effect(document)
-        preview = self.work.preview
-        if effect is not LeavingEffect.TEARDOWN or preview is None:
+        preview_teardowns = self.work.preview
+        if effect is not LeavingEffect.TEARDOWN or preview_teardowns is None:
             return effect
         # A preview's script may name the resources of a declared environment, which its teardown would destroy.
-        if preview.is_shared(document, self.ledger.observed_of(name)):
+        if preview_teardowns.is_shared(document, self.ledger.observed_of(name)):
             return LeavingEffect.RELEASE
         return effect
 
     def _find_protected_producers(
-        self, needs: Needs, order: Sequence[str], leaving: Set[str]
+        self, needs: Needs, consumers_first: Sequence[str], leaving: Set[str]
     ) -> dict[str, tuple[str, ...]]:
         """Map each leaving unit that must stay recorded to the producers that it protects.
 
@@ -604,7 +605,7 @@ class Teardowns:
         used_by_foreign = self._pass_through_with_foreign_users(needs, pass_through, torn_down)
 
         protectors = (kept | used_by_kept | used_by_foreign) - torn_down
-        producers_first = reversed(order)
+        producers_first = reversed(consumers_first)
         return protecting_units(needs, producers_first, protectors, torn_down, foreign_producers)
 
     def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:

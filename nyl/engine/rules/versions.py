@@ -151,10 +151,10 @@ def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, diff
 
 
 def _inherits(
-    commit: str, position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
+    commit: str, settled_position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
     """Return whether a commit follows a failed one, and contains no commit that has passed in between."""
-    failed_before_deployment = position is not None and failure.position >= position
+    failed_before_deployment = settled_position is not None and failure.position >= settled_position
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_deployment and not contains(failure.commit, commit):

@@ -60,24 +60,22 @@ class ChartRepositories:
                 "HELM_REPOSITORY_CONFIG": str(folder / "repositories.yaml"),
                 "HELM_REPOSITORY_CACHE": str(folder / "cache"),
             }
-            if reference.origin is ChartOrigin.OCI:
+            is_registry = reference.origin is ChartOrigin.OCI
+            if not is_registry:
+                login = self._stored_logins.get(reference.base, {}) | login
+            if is_registry:
                 commands = [self._registry_pull(reference)]
                 if login:
                     variables["HELM_REGISTRY_CONFIG"] = _write_registry_login(folder, reference, login)
-            elif login := {**self._stored_logins.get(reference.base, {}), **login}:
-                entry = {**login, "name": _ALIAS, "url": reference.base}
-                (folder / "repositories.yaml").write_text(
-                    json.dumps({"repositories": [entry]}, ensure_ascii=False), "utf-8"
-                )
+            elif login:
+                _write_repository_list(folder, reference, login)
                 commands = [["repo", "update"], ["pull", f"{_ALIAS}/{reference.name}", "--version", reference.tag]]
             else:
                 commands = [["pull", reference.name, "--repo", reference.base, "--version", reference.tag]]
             commands[-1] += ["--destination", temporary]
             for arguments in commands:
                 result = self._helm.online(arguments, variables)
-                # `helm repo update` prints the reason on standard output, and Helm 3 then exits with 0.
-                printed = result.stdout.decode(errors="replace").partition("Unable to get an update")[2]
-                if reason := "".join(printed.splitlines()[1:2]).strip() or result.failure:
+                if reason := _update_failure(result.stdout) or result.failure:
                     reason = reason.replace(login["password"], "***") if login.get("password") else reason
                     raise download_error(title, reason, self._fix(reference, reason))
             archives = sorted(folder.glob("*.tgz"))
@@ -104,7 +102,8 @@ class ChartRepositories:
             return {}
         keys = {"username": settings.username_secret, "password": settings.password_secret}
         values = self._secrets.get(keys.values())
-        return {field: values[key] for field, key in keys.items()} if all(map(values.get, keys.values())) else {}
+        has_both = all(map(values.get, keys.values()))
+        return {field: values[key] for field, key in keys.items()} if has_both else {}
 
     @cached_property
     def _stored_logins(self) -> dict[str, dict[str, Any]]:
@@ -115,11 +114,11 @@ class ChartRepositories:
         with suppress(OSError, NylError, LookupError, TypeError, ValueError):
             for entry in read_values(Path(path).read_bytes(), path)[0]["repositories"]:
                 parts = urlsplit(entry["url"])
-                login = {"username": unquote(parts.username or ""), "password": unquote(parts.password or "")}
-                fields = (*login.items(), *entry.items())
-                logins.setdefault(without_credentials(entry["url"]).rstrip("/"), {}).update(
-                    {name: value for name, value in fields if value and name not in ("name", "url")}
-                )
+                login_in_url = {"username": unquote(parts.username or ""), "password": unquote(parts.password or "")}
+                fields = (*login_in_url.items(), *entry.items())
+                login = {name: value for name, value in fields if value and name not in ("name", "url")}
+                url = without_credentials(entry["url"]).rstrip("/")
+                logins.setdefault(url, {}).update(login)
         return logins
 
     def _fix(self, reference: ChartReference, reason: str) -> str:
@@ -146,6 +145,17 @@ def download_error(title: str, reason: str, fix: str) -> NylError:
 
 def _address(reference: ChartReference) -> str:
     return f"{reference.base}/{reference.name}".rstrip("/")
+
+
+def _update_failure(stdout: bytes) -> str:
+    """Return why `helm repo update` failed, or "". It prints that on standard output, and Helm 3 then exits with 0."""
+    lines = stdout.decode(errors="replace").partition("Unable to get an update")[2].splitlines()
+    return lines[1].strip() if len(lines) > 1 else ""  # the line after that heading
+
+
+def _write_repository_list(folder: Path, reference: ChartReference, login: Mapping[str, Any]) -> None:
+    entry = {**login, "name": _ALIAS, "url": reference.base}
+    (folder / "repositories.yaml").write_text(json.dumps({"repositories": [entry]}, ensure_ascii=False), "utf-8")
 
 
 def _write_registry_login(folder: Path, reference: ChartReference, login: Mapping[str, str]) -> str:
