@@ -341,5 +341,6 @@ def reset_command(environments: tuple[str, ...], reason: str, author: "Identity 
     )
 
 
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
+# Import paths of earlier releases, such as `nyl.cli.state.init`, are redirected to this module. Python attempts such
+# an import only if this module looks like a package, which requires `__path__`.
 __path__: list[str] = []

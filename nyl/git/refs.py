@@ -11,6 +11,7 @@ from nyl.core.diagnostics import NylError
 
 _BAD_IN_REF = re.compile(r"[\x00-\x20\x7f~^:?*\[\\]|\.\.|@\{|//|/\.|\.lock(?:/|$)|^[./]|[./]$")
 _CREDENTIALS = re.compile(r"\b([a-z][a-z0-9+.-]*://)[^/@\s]+@", re.IGNORECASE)
+# The start of an scp-style URL, such as `git@example.com:` in `git@example.com:team/app.git`.
 _SCP_HOST = re.compile(r"(?:[A-Za-z0-9._-]+@)?\[?[A-Za-z0-9.:_-]+\]?:(?!:)")
 _SCHEMES = frozenset({"https", "http", "ssh", "git", "file"})
 

@@ -108,7 +108,7 @@ class RefStore(Protocol):
         """Fetch the `tips` patterns without history, and the `complete` patterns like `fetch`."""
 
     def fetch_commits(self, oids: Collection[str], depth: int | None = None) -> bool:
-        """Fetch commits by ID, with at least `depth` commits of history, and return whether that succeeded."""
+        """Try once to fetch commits by ID, with at least `depth` commits of history. Return whether that succeeded."""
 
     def request_commits(self, oids: Collection[str], depth: int) -> CommitFetch:
         """Like `fetch_commits`, but retry, and raise NYL-REMOTE-UNAVAILABLE if the connection fails."""
@@ -117,7 +117,7 @@ class RefStore(Protocol):
         """Like `request_commits`, but fetch no files, and add the commits only to the clone's `CommitGraph`."""
 
     def fetch_object(self, oid: str) -> bool:
-        """Fetch a commit by ID and return whether that succeeded."""
+        """Like `fetch_commits` for a single commit, without a `depth`."""
 
     def list(self, *patterns: str) -> dict[str, str]:
         """Return the object IDs of the matching refs without fetching."""

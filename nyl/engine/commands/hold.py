@@ -88,7 +88,8 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
     Raises NYL-UNIT-UNKNOWN for an invalid name, and the errors of `operate_after_import`.
     """
     request = _hold_request(workspace, operation, units, reason)
-    # The first attempt ignores --wait-lease, so that a run in progress receives the holds immediately.
+    # The first attempt ignores --wait-lease, so that a run in progress receives the holds immediately. If they cannot
+    # be sent, the next attempt waits for the lease. A run that has taken the lease meanwhile may then receive them.
     wait: timedelta | None = None
     for _ in range(_TRIES):
         try:
@@ -101,7 +102,6 @@ def hold(workspace: Workspace, operation: StateOperation, units: Sequence[str], 
                 if report is not None:
                     return report
                 next_wait = max(next_wait, _MINIMUM_LEASE_WAIT)
-            # The holds were not sent. Try again with a wait, unless none is allowed or this attempt had the same wait.
             has_already_waited = next_wait == wait
             may_wait = next_wait > timedelta(0)
             if has_already_waited or not may_wait:

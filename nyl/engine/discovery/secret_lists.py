@@ -10,6 +10,8 @@ For a job that sets `TF_VAR_analyst: ${{ secrets.ANALYST }}`, `nyl discover` pri
 Here, a *variable* is the `JobVariable` that the job sets, and `TF_VAR_analyst` is its `exported_name`. Its *source* is
 `secrets.ANALYST`, and can also be `vars.NAME`. Variables *conflict* if they set one name from different sources.
 
+A list can set a name only once. Variables are split by job, and conflicts then by step and finally by variable.
+
 nyl only prints the lists. The user chooses each list's environment, because the plans of every branch then receive its
 secrets.
 """
@@ -62,7 +64,7 @@ def secret_list_warnings(tree: SourceTree, variables: Iterable[JobVariable]) -> 
 
 
 def _with_headings(headings_by_toml: Mapping[str, Sequence[str]]) -> str:
-    """Put a comment above each list for every job that has it. The text starts with a newline, as each list does."""
+    """Put a comment above each list for every job that has it. The result starts with a newline."""
     text = ""
     for toml, headings in headings_by_toml.items():
         for heading in dict.fromkeys(headings):
@@ -105,11 +107,11 @@ def _variables_by_block(
 
 
 def _split_by_step(variables: list[JobVariable], block: yaml.Node) -> Iterator[list[JobVariable]]:
-    """Divide the variables of a job or step, so that no list mixes the secrets of two environments."""
+    """Yield the variables of a job or step as one group, or as smaller groups if they conflict."""
     if not _conflicting_names(variables):
         yield variables
     elif steps := _steps(block):
-        # One job may deploy several environments. Each step then gets a list, whose heading still names the job.
+        # One job may deploy dev and then prod. Each step gets a list, so that their secrets are not mixed.
         for step, in_step in _variables_by_block(variables, steps).items():
             yield from _split_by_step(in_step, step)
     else:
@@ -162,7 +164,8 @@ def _lines(node: yaml.Node) -> range:
 
 
 def _toml_lists(variables: Sequence[JobVariable], caller_secrets: Collection[str]) -> Iterator[str]:
-    """Yield `secrets = [...]` and `variables = [...]`, each after a newline, with the variables that they can list."""
+    """Yield `secrets = [...]` and `variables = [...]`, each after a newline."""
+    # `is_listable` is false for a name that [github] does not accept.
     sources = {each.exported_name: each.source for each in variables if each.source and each.is_listable}
     for context, key in _KEY_BY_CONTEXT.items():
         entries = [

@@ -107,7 +107,8 @@ def hidden_states(states: States) -> dict[str, ReadState | NylError]:
     These are the states of the default branch's Environments, and all states on default refs (`nyl/<name>/desired`),
     except those that the checkout declares too. The keys are labels for messages.
 
-    A state that cannot be read is left out. If it exists and the default branch declares it, its error is the value.
+    If the default branch declares an environment whose state exists but cannot be read, the value is that error. Any
+    other missing or unreadable state is left out.
     """
     states.batch_all()  # one fetch for all states
     declared = states.workspace.worktree.declared
@@ -136,8 +137,9 @@ def template_problems(
 ) -> tuple[Diagnostic, ...]:
     """Render two sample previews of a template, and check that they are valid and share no resources.
 
-    `nyl preview up` passes the real preview's `name`, which the first sample then has. `nyl validate` passes
-    `check_inputs`, which checks the first sample's input files. `tree` returns the files of `project`.
+    For the template `web`, `nyl validate` renders `web-sample-1` and `web-sample-2`, and passes `check_inputs` to check
+    the input files of the first. `nyl preview up` passes the real preview's `name`, such as `pr-7`, and so renders
+    `pr-7` and `web-sample-1`. `tree` returns the files of `project`.
     """
     first_name, second_name = _names_to_render(template, name)
     if target_problem := _target_problem(workspace, project, template, first_name):
@@ -191,7 +193,8 @@ def _claim_conflicts(
     declared_units = declared_claimants(project, project.folder, tree, workspace.driver_of)
     sample_units = declared_claimants(project, project.folder, tree, workspace.driver_of, samples)
     conflicts = claim_problems((*declared_units, *sample_units), [sample.name for sample in samples])
-    # Both samples can have the same conflict with a declared environment. Reading backwards keeps a unit's first one.
+    # Both samples can have the same conflict with a declared environment, so report only each unit's first conflict.
+    # A dict keeps the last value of a key, so it is filled in reverse.
     first_by_unit = {conflict.unit: conflict for conflict in reversed(conflicts)}
     return reversed(first_by_unit.values())
 

@@ -3,6 +3,8 @@
 For each PromotionPath, such as one from dev to prod, the status has the last promotion (its *record*), the versions of
 dev that are `ready` or still `waiting`, and the next `command`: a reconcile of prod, or another promotion. Promotions
 into an environment are numbered by their `sequence`.
+
+`States` reads nyl's state of each environment, whereas a `SettledState` is one version of the path's source.
 """
 
 from collections.abc import Sequence
@@ -121,7 +123,7 @@ def _with_pending(status: PromotionStatus, search: Search, *, is_paused: bool) -
     if newest is None or search.is_promoted(newest):
         return status
     # After a rollback, a newer commit may still contain the change that was rolled back, so never call it ready.
-    if search.previous and search.previous.pauses:  # the last promotion was the rollback
+    if search.previous and search.previous.pauses:  # the last promotion was a rollback of a deployed version
         waits_for = (*search.missing(newest), "`nyl promote` requires --revision and --reason after a rollback")
         return replace(status, waiting=_pending(newest, waits_for))
     if is_paused:  # the environment is paused by another rollback, such as one with --source

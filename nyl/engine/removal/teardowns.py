@@ -7,7 +7,9 @@ For example, `app` uses `db`, and a commit removes both:
 * The scheduler calls `begin`, runs the teardown, and passes the result to `checkpoint`.
 * `advance` returns `db`, which no longer waits for `app`.
 
-By then, `removal_checks.py` has confirmed that the source removed the units, and `engine/run/newer_tip.py` that no
+`Teardowns.preview` is the dry run of these decisions, for a plan. Elsewhere, "preview" means a preview environment.
+
+Earlier, `removal_checks.py` has confirmed that the source removed the units, and `engine/run/newer_tip.py` that no
 newer commit restores them. A run with --unit tears nothing down.
 
 A teardown must pass four more checks before it starts. Its `TeardownStatus` is READY or says why it waits, and
@@ -162,7 +164,7 @@ class LifecycleWork(Struct):
     kinds: RecordedKinds
     """Knows each recorded unit's driver and newest deletion policy."""
     foreign: Callable[[str], tuple[Dependent, ...]]
-    """Returns a unit's dependents in other environments. `lifecycle_work` passes `others`, which is callable."""
+    """Returns a unit's dependents in other environments. `lifecycle_work` passes the same object as `others`."""
     deletes: bool = True
     """False in a run with --unit, which restores returning units but deletes none."""
     read: "ReadRecorded | None" = None
@@ -170,6 +172,7 @@ class LifecycleWork(Struct):
     run: TearDownUnit | None = None
     """Calls a unit's driver to tear it down."""
     claims: ClaimGuard | None = None
+    """Refuses a teardown whose resources another unit claims."""
     settlement: Settlement = field(default_factory=lambda: Settlement({}))
     """The changes that `settle` made to the ledger."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
@@ -181,7 +184,7 @@ class LifecycleWork(Struct):
     declared_needs: Callable[[], Needs] = dict
     """Returns the declared producers of the units that are current, which replace their recorded ones."""
     others: ForeignDependents | None = None
-    """The states of the other environments."""
+    """Reads the other environments for what `foreign` lacks: producers, persistent users and previews."""
     preview: "PreviewTeardowns | None" = None
     """Set in a preview environment, where it also provides `read` and `run`."""
     declared_readers: _FindReaders = lambda *_: ()
@@ -238,7 +241,7 @@ class LifecycleWork(Struct):
         undo_settlement(ledger, self.settlement, started_or_imported)
         record = self.record
         # The newer state may have a hold on a unit that this run changed without a teardown, so those changes are
-        # undone and decided again. `unused` units were dropped because they never ran, and `heirs` got new producers.
+        # undone and decided again. `unused` units never ran, and `heirs` were updated by `_pass_on_producers`.
         changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
         for name in changed_without_teardown - started_or_imported:
             ledger.dropped.discard(name)
@@ -295,6 +298,7 @@ class Teardowns:
         self._graph = LeavingGraph({}, set())
         """Each unit's `consumers`, and the units that are still `leaving`."""
         self._retention = Retention({}, work.kinds)
+        """Tells which units are persistent or pass-through, and follows dependencies through the latter."""
         self._producers_protected_by: Mapping[str, tuple[str, ...]] = {}
         """Unit that cannot be released yet -> the producers that it protects: `data` -> `ready` and `server`."""
         self._protectors_of: Mapping[str, tuple[str, ...]] = {}
@@ -465,7 +469,8 @@ class Teardowns:
         """
         document = self.ledger.desired_of(name)
         assert document is not None
-        consumers = self._graph.wait(name)  # records and returns the leaving units that must go first
+        # These leaving consumers must go first. The graph remembers them, so that `advance` finds this unit afterwards.
+        consumers = self._graph.wait(name)
         if not self._is_selected(name):
             # This run leaves the unit alone, but its producers must still wait for it.
             self._note_unfinished(name, consumers, unfinished)
@@ -516,7 +521,7 @@ class Teardowns:
     ) -> TeardownFacts:
         effect = self._effect(name, document)
         observed = self.ledger.observed_of(name)
-        is_preview = self.work.kinds.retries  # only a preview environment retries every teardown
+        is_preview = self.work.kinds.retries  # `lifecycle_work` sets `retries` only in a preview environment
         return TeardownFacts(
             document,
             observed,
@@ -525,7 +530,7 @@ class Teardowns:
             consumers=tuple(sorted(consumers)),
             waiting=tuple(sorted(_unfinished_among(consumers, unfinished))),
             policy=approval_policy(document.resolved_spec),
-            replanned=self.ledger.replanned.get(name),  # its plan's digest, if that is not the approved one
+            replanned=self.ledger.replanned.get(name),  # the fresh plan's digest, if it is not the approved one
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
             # A preview has no operator to request the teardown of a script that never succeeded.
@@ -556,6 +561,7 @@ class Teardowns:
             self._current_directories[name] = self.work.current_directories(facts.document)
 
     def _review(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
+        """Return whether the reviewed plan and a newer commit allow a deletion."""
         stopped = self.ledger.stopped.get(name)
         if stopped is not None:
             # This run has already planned the teardown and was not allowed to apply it. It must not start again.
@@ -734,7 +740,6 @@ class Teardowns:
         if claims is None or name in self._claims_requested:
             return None
         self._claims_requested.add(name)
-        # Another unit may claim the same resources, which this teardown would destroy.
         request = claims.request(recorded.document, Work.TEARDOWN, self.ledger, self.work.facts.source_commit)
         return request.error if request else None
 
@@ -764,7 +769,7 @@ class Teardowns:
         is_recreated = may_be_recreated(document, self.work.owned)
         consumers = self._retention.reachable_via_pass_through(name, self._graph.consumers)
         for consumer in sorted(filter(self._retention.is_pass_through, consumers)):
-            # A unit that will be created again is stopped only by a tombstone, as in `_remaining_consumers`.
+            # If the unit will be created again, only a tombstone stops its teardown, as in `_remaining_consumers`.
             users += [
                 user
                 for user in self._persistent_foreign_users(consumer)
@@ -780,13 +785,13 @@ class Teardowns:
             consumer = self.ledger.desired_of(consumer_name)
             if consumer is None or not consumer.unit.uid:
                 continue
-            if keeps_only_receipt(consumer, self.work.kinds):
+            if keeps_only_receipt(consumer, self.work.kinds):  # the tombstone of a pass-through unit
                 continue
             # A pass-through unit stays only for a persistent one, which is reported instead.
             if consumer_name in self._producers_protected_by and self._retention.is_pass_through(consumer_name):
                 continue
             is_retained = is_tombstone(consumer) or consumer.unit.name in self._producers_protected_by
-            # If the unit will be created again, a declared consumer waits for that. Waiting for it would deadlock.
+            # A declared consumer waits until the unit is created again, so stopping the teardown would deadlock.
             if is_recreated and not is_retained:
                 continue
             found.append(Dependent(consumer.unit.name))

@@ -85,7 +85,7 @@ def keeps_unit(relation: Relation, is_changed: Callable[[], bool], *, is_forward
     """
     if relation is Relation.CONTAINS:
         return False
-    # Deploying an ancestor is a deliberate rollback, which spares only forward-only units.
+    # Deploying an ancestor is a deliberate rollback, which spares only units with `forwardOnly`, such as migrations.
     if relation is Relation.OLDER:
         return is_forward_only
     # A hotfix must not undo the changes that it merely lacks. An unknown history is treated the same way.

@@ -115,15 +115,15 @@ def standing_failure(
 ) -> CommitResult | None:
     """Return the `fail` that applies to a commit. `results` are those of one attestation in one stage, newest first.
 
-    Take a history A, B, C, where `commit` is C, and B has failed. C's own newest result decides. If C has none, it
-    inherits the failure of B, unless a commit between them has passed.
+    Take a history A, B, C, where `commit` is C, and B has failed. If C was tested, its newest result decides. If not,
+    C inherits the failure of B, unless a commit between them has passed.
 
-    If the stage has settled on C, `stored` is the result that it had then, and `position` is how far back that was.
-    `stored` can be a pass that was recorded for another commit. Such a pass clears the failure in two cases:
+    If the stage has settled on C, `stored` is the result in its state for that version, and `position` is that state's
+    age, as in `CommitResult.position`. `stored` can be a pass from testing another commit, which clears C in two cases:
 
-    * The other commit is not an ancestor of C. For example, a later commit D has passed with the same receipts.
-    * The pass is newer than the failure, and tested other inputs. Suppose that a rollback to A passes, and C then
-      reverts B. C runs nothing, so it keeps the pass that was recorded for A.
+    1. The tested commit is not an ancestor of C. For example, a later commit D has passed with the same receipts.
+    2. The pass is newer than the failure, and tested other inputs. Suppose that a rollback to A passes, and C then
+       reverts B. C runs nothing, so it keeps the pass that was recorded for A.
     """
     newest: dict[str, CommitResult] = {}  # the newest result of each other commit
     for result in results:
@@ -131,7 +131,7 @@ def standing_failure(
             return result if result.failed else None
         is_stored_pass = not result.failed and result.attestation == stored
         if is_stored_pass and not contains(commit, result.commit):
-            return None
+            return None  # case 1
         newest.setdefault(result.commit, result)
     passes = [result for result in newest.values() if not result.failed]
     failures = [result for result in newest.values() if result.failed]
@@ -144,6 +144,7 @@ def standing_failure(
 
 
 def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, differ: Differ) -> bool:
+    """Check case 2 of `standing_failure`."""
     if stored_pass is None or not stored_pass.is_newer_than(failure):
         return False
     # A test unit without `dependsOn` keeps its pass when the bad change returns, so the inputs must differ too.
@@ -154,7 +155,7 @@ def _inherits(
     commit: str, settled_position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
     """Return whether a commit follows a failed one, and contains no commit that has passed in between."""
-    failed_before_deployment = settled_position is not None and failure.position >= settled_position
+    failed_before_deployment = settled_position is not None and failure.position >= settled_position  # higher is older
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_deployment and not contains(failure.commit, commit):
@@ -192,7 +193,8 @@ def open_results(commit: str, results: Iterable[CommitResult], contains: Contain
 
 
 def is_record_of(path: PromotionPath, record: PromotionRecord, declared: Collection[str]) -> bool:
-    """Return whether a record belongs to a path. A new path continues a removed one between the same environments."""
+    """Return whether a record belongs to a path. `declared` has the names of the project's present paths."""
+    # A new path continues a removed one between the same environments, as after a rename.
     is_continued = record.path not in declared and record.state.environment == path.from_environment
     return record.path == path.name or is_continued
 
@@ -271,7 +273,8 @@ def goes_back(commit: str, promoted: str, contains: Contains, default_tips: Call
     """Return whether promoting `commit` would undo work of the `promoted` one, or None if ancestry cannot decide.
 
     If the two have diverged, it does so if `promoted` is on the default branch, whose tips are `default_tips`.
-    Otherwise, `promoted` was a hotfix or was rewritten, and the result is None.
+    Otherwise, `promoted` was a hotfix or was rewritten, and the result is None. Two versions of the same commit also
+    give None. The caller can then compare the order in which they settled.
     """
     if commit == promoted:
         return None

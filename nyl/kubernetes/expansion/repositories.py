@@ -1,5 +1,9 @@
 """Pull charts from chart repositories and OCI registries with Helm.
 
+    OCI registry                  helm pull oci://registry.example.com/charts/web
+    Repository with a login       helm repo update, then helm pull nyl/web
+    Repository without a login    helm pull web --repo https://charts.example.com
+
 Helm fails unless it has a cached index for every repository in its list, so each pull has a private list. Credentials
 reach Helm only through files in the pull's temporary directory.
 """
@@ -24,7 +28,7 @@ from nyl.kubernetes.model.yaml_reading import read_values
 from nyl.project.config import HelmRepository
 from nyl.project.secrets import SecretsProvider, how_to_set
 
-_ALIAS = "nyl"
+_ALIAS = "nyl"  # the repository's name in the private list
 _DENIED = re.compile(r"\b40[13]\b(?![\d./])|unauthorized|credential not found|no basic auth", re.IGNORECASE)
 
 
@@ -62,7 +66,7 @@ class ChartRepositories:
             }
             is_registry = reference.origin is ChartOrigin.OCI
             if not is_registry:
-                login = self._stored_logins.get(reference.base, {}) | login
+                login = self._stored_logins.get(reference.base, {}) | login  # the secrets take precedence
             if is_registry:
                 commands = [self._registry_pull(reference)]
                 if login:
@@ -90,7 +94,7 @@ class ChartRepositories:
         return ["pull", *pinned, *(["--plain-http"] if self._settings_of(reference).plain_http else [])]
 
     def _settings_of(self, reference: ChartReference) -> HelmRepository:
-        """Return the settings of the longest URL that contains the chart."""
+        """Return the settings of the longest URL that is a prefix of the chart's address, without any `@` suffix."""
         address = f"{_address(reference).partition('@')[0]}/"
         urls = [url for url in self._settings if address.startswith(f"{url}/")]
         return self._settings[max(urls, key=len)] if urls else HelmRepository()
