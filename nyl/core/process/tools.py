@@ -37,8 +37,8 @@ def run_tool(call: ToolCall) -> ToolResult:
         try:
             process, stdout, stderr = _start(call, stack)
         except (OSError, ValueError) as error:
-            missing = isinstance(error, FileNotFoundError) and call.cwd.is_dir()
-            return ToolResult(None, start_error=_start_error(call, error), missing=missing)
+            is_program_missing = isinstance(error, FileNotFoundError) and call.cwd.is_dir()
+            return ToolResult(None, start_error=_start_error(call, error), missing=is_program_missing)
         try:
             result = Supervision(process.pid, stdout, stderr, call).result()
         except BaseException:
@@ -59,11 +59,15 @@ def is_noexec(path: Path) -> bool:
 
 def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], int, int | None]":  # noqa: TID251
     """Return the started tool, its stdout and any separate stderr. The pipes and watchdog end with `stack`."""
-    with ExitStack() as starting:
-        count = 2 if call.capture_stdout or call.stdout else 1
-        reads, writes = zip(*(open_pipe(stack, starting) for _ in range(count)), strict=True)
-        watch = stack.enter_context(watchdog(call, reads))
-        stdin = starting.enter_context(_stdin(call))
+    with ExitStack() as until_started:
+        stdout_read, stdout_write = open_pipe(reading=stack, writing=until_started)
+        stderr_read: int | None = None
+        stderr_write = stdout_write
+        if call.capture_stdout or call.stdout:
+            stderr_read, stderr_write = open_pipe(reading=stack, writing=until_started)
+        read_ends = [end for end in (stdout_read, stderr_read) if end is not None]
+        watch = stack.enter_context(watchdog(call, read_ends))
+        stdin = until_started.enter_context(_stdin(call))
         # Every tool is started here.
         process = start_detached(
             lambda: subprocess.Popen(  # noqa: TID251
@@ -71,14 +75,14 @@ def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], 
                 cwd=call.cwd,
                 env={_encode(name): _encode(value) for name, value in call.variables.items()},
                 stdin=stdin,
-                stdout=writes[0],
-                stderr=writes[-1],
+                stdout=stdout_write,
+                stderr=stderr_write,
                 start_new_session=True,
                 pass_fds=inherited_locks(call.cwd, Path(call.variables.get("TMPDIR", ""))),
             )
         )
         watch(process.pid)
-    return process, reads[0], reads[1] if reads[1:] else None
+    return process, stdout_read, stderr_read
 
 
 def _encode(text: str) -> bytes:

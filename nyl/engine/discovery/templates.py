@@ -49,17 +49,18 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
     text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
     specs = {_first_environment(each): _spec(each) for each in units}
+    is_restricted = placement.restricted_to is not None
     # A unit that is not restricted has one spec, which is already meant for every environment.
-    text += fields_yaml(specs, adds_fallbacks=bool(placement.restricted_to))
-    if placement.restricted_to is not None:
+    text += fields_yaml(specs, adds_fallbacks=is_restricted)
+    if is_restricted:
         return text + _enabled_line(units)
     return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
 
 
 def _enabled_line(units: Sequence[ProposedUnit]) -> str:
     """Enable the environments that `nyl discover` was asked for, except those that a problem disables."""
-    requested = [each for each in units if each.is_selected]
-    is_enabled_in = {environment: each.enabled for each in requested for environment in each.instances}
+    selected = [each for each in units if each.is_selected]
+    is_enabled_in = {environment: each.enabled for each in selected for environment in each.instances}
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
     disabled = [name for name in is_enabled_in if not is_enabled_in[name]]
     if not enabled:

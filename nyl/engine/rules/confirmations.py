@@ -143,17 +143,17 @@ def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Quest
     awaiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
     # An approval without a digest covers only a unit that waits when its pass starts. A unit that began to wait during
     # the pass has inputs that the person has not seen.
-    still_awaiting = awaiting - finished_or_confirmed
+    awaiting_unconfirmed = awaiting - finished_or_confirmed
 
     def is_kept(option: str) -> bool:
         name, _, digest = option.partition("=")
         address = unit_option(name, environments)
-        if address in still_awaiting:
+        if address in awaiting_unconfirmed:
             return bool(digest)  # a digest still approves only one change
         return address not in finished_or_confirmed
 
     confirmed = [f"{environment}/{unit}={row.shown_digest}" for (environment, unit), row in question.plans.items()]
-    approves_all = choice.everything and not still_awaiting
+    approves_all = choice.everything and not awaiting_unconfirmed
     return replace(choice, units=(*filter(is_kept, choice.units), *confirmed), everything=approves_all)
 
 

@@ -43,8 +43,8 @@ def survey_recorded(
     recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.own.complete)
     inputs = _AssumedInputs(prepared.contents, prepared.inputs, fingerprints=None, recorded=recorded)
     # The survey evaluates the units' inputs with `start.own`. Replace two of its functions with the stand-ins.
-    own = replace(start.own, inputs=inputs, complete=recorded.complete)
-    survey = finish_survey(invocation, replace(start, own=own), preceding=None, only=None)
+    stand_ins = replace(start.own, inputs=inputs, complete=recorded.complete)
+    survey = finish_survey(invocation, replace(start, own=stand_ins), preceding=None, only=None)
     return survey, frozenset(recorded.assumed)
 
 
@@ -85,7 +85,7 @@ class _RecordedUnits(Struct):
             return None
         if not _has_same_references(unit, resolved_spec, document):
             return None
-        if not self._renders_same_files(unit, document):
+        if not self._has_same_manifest_sources(unit, document):
             return None
         self.assumed.add(unit.name)
         return document
@@ -96,7 +96,7 @@ class _RecordedUnits(Struct):
                 return document
         return None
 
-    def _renders_same_files(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
+    def _has_same_manifest_sources(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
         """Return whether a unit renders the same files as at its recorded commit. True if it renders none.
 
         A KubernetesPublication does not declare its files. Its driver lists them in `source_paths` instead.
@@ -108,11 +108,13 @@ class _RecordedUnits(Struct):
         try:
             if not SourceRemote(self.invocation.workspace).has_commit(recorded_commit):
                 return False
-            return dict(self._rendered_files(unit, recorded_commit)) == dict(self._rendered_files(unit, source_commit))
+            return dict(self._manifest_sources(unit, recorded_commit)) == dict(
+                self._manifest_sources(unit, source_commit)
+            )
         except NylError:
             return False
 
-    def _rendered_files(self, unit: CheckedUnit, commit: str) -> Iterator[tuple[str, str]]:
+    def _manifest_sources(self, unit: CheckedUnit, commit: str) -> Iterator[tuple[str, str]]:
         """Yield the path and Git object ID of each file that a unit renders."""
         assert hasattr(unit.driver, "source_paths")
         workspace = self.invocation.workspace

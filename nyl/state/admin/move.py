@@ -36,6 +36,14 @@ class MoveCommit(Struct, frozen=True):
     committer: Committer
 
 
+class _Half(Struct, frozen=True):
+    """The desired or observed half of a state: its target ref, source commit and file roles."""
+
+    ref: str
+    commit: str
+    roles: frozenset[FileRole]
+
+
 def copy_state(
     source: StateAccess, target: StateAccess, snapshot: StateSnapshot, arrival: MoveCommit
 ) -> dict[str, str]:
@@ -83,8 +91,9 @@ def copy_renamed(
     target.check_unclaimed(tips)  # Raises if the target's lease is held or broken.
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     files_by_ref = {ref: FileChanges() for ref in target.refs.state}
-    rewritten = (desired_files(paths, renamed), observed_files(paths, renamed, snapshot))
-    for half, rewritten_files in zip(halves, rewritten, strict=True):
+    desired, observed = halves
+    rewritten = ((desired, desired_files(paths, renamed)), (observed, observed_files(paths, renamed, snapshot)))
+    for half, rewritten_files in rewritten:
         hand_over(half.commit, giver=source.repository, taker=target.repository)
         # Copy every file, and then replace the rewritten documents and state.yaml.
         files_by_ref[half.ref] |= _files(source, target, half)
@@ -139,8 +148,8 @@ def _push(target: StateAccess, updates: list[RefUpdate], commits: dict[str, str]
     result = target.push(updates, "moved state")
     if not result.accepted:
         # The push may have succeeded although its response was lost.
-        after = target.look()
-        if any(after.at(ref) != commit for ref, commit in commits.items()):
+        tips_after_push = target.look()
+        if any(tips_after_push.at(ref) != commit for ref, commit in commits.items()):
             raise push_refused(target.refs, result, target.remote.description)
     target.seen.remember(commits)
     return commits
@@ -196,14 +205,6 @@ def _is_already_copied(target: StateAccess, tips: RefTips, snapshot: StateSnapsh
         if target.repository.resolve(half.commit) is None or not target.seen.contains(tip, ancestor=half.commit):
             return False
     return True
-
-
-class _Half(Struct, frozen=True):
-    """The desired or observed half of a state: its target ref, source commit and file roles."""
-
-    ref: str
-    commit: str
-    roles: frozenset[FileRole]
 
 
 def _halves(target: StateAccess, snapshot: StateSnapshot) -> tuple[_Half, _Half]:

@@ -161,7 +161,7 @@ def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers 
     return LeasePush(access, committer, position, tuple(updates))
 
 
-def _depends_on_clock(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
+def _has_passed_deadline(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
     """Return whether the lease or a run is still marked as active, but has passed its deadline at `now`.
 
     Always False for a lease in another state than HELD, such as a broken one.
@@ -247,7 +247,10 @@ class _Acquisition:
         if self._refusals >= limit or not result.answered:
             raise push_refused(self._access.refs, result, self._access.remote.description)
         self._refusals += 1
-        next(self._retry_pauses)  # Sleep before the next push.
+        self._sleep_before_retry()
+
+    def _sleep_before_retry(self) -> None:
+        next(self._retry_pauses)
 
     def _delete_run_refs(self, tips: RefTips, position: Position) -> None:
         """Delete this run's run and signals refs, if the remote accepted them but rejected the lease."""
@@ -318,12 +321,13 @@ class _Acquisition:
         self._known_runs = reader.runs(tips, self._known_runs)
         other_runs = {run: ref for run, ref in self._known_runs.items() if run != own_run}
         # Reading the server's time costs a round trip, so it is read only when a deadline decides.
-        if _depends_on_clock(lease, other_runs, now):
+        if _has_passed_deadline(lease, other_runs, now):
             now += -self._clock_lead  # An Instant cannot subtract a duration.
         signals_tips = {run: commit for run, commit in tips.of_runs(RunRefKind.SIGNALS).items() if run != own_run}
         live_runs = other_runs.keys() - dead_runs(lease, other_runs, now)
         holds = reader.unrecorded_holds(signals_tips, lease, live_runs)
-        return assess_lease(lease, other_runs, now, signalled=frozenset(holds)), other_runs, holds
+        assessment = assess_lease(lease, other_runs, now, signalled=frozenset(holds))
+        return assessment, other_runs, holds
 
     @cached_property
     def _clock_lead(self) -> timedelta:
