@@ -95,6 +95,7 @@ def _is_simple(value: Any) -> bool:
 
 
 def _parts(value: Any) -> list[bytes]:
+    """Encode the containers here, because `rfc8785.dumps` rejects the integers in them that exceed `_EXACT`."""
     import rfc8785
 
     if isinstance(value, Mapping):

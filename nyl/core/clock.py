@@ -116,6 +116,8 @@ def attempts(sleep: Callable[[float], None], limit: int | None, backoff: Backoff
     import tenacity  # Slow to import, and most first attempts succeed.
 
     exponential = tenacity.wait_exponential(backoff.first, backoff.longest, backoff.factor)
+    # Tenacity only paces the loop. Each attempt gets the result None, which `retry_always` retries. At the limit, the
+    # callback ends the loop in place of a RetryError.
     for attempt in tenacity.Retrying(
         sleep=lambda seconds: sleep(float(seconds)),
         stop=tenacity.stop_never if limit is None else tenacity.stop_after_attempt(limit),
@@ -124,7 +126,7 @@ def attempts(sleep: Callable[[float], None], limit: int | None, backoff: Backoff
         retry_error_callback=lambda _: None,
     ):
         state = attempt.retry_state
-        if state.attempt_number > 1:
+        if state.attempt_number > 1:  # attempt 1 was yielded before the import
             yield state.attempt_number
         state.set_result(None)
 

@@ -58,7 +58,11 @@ def is_noexec(path: Path) -> bool:
 
 
 def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], int, int | None]":  # noqa: TID251
-    """Return the started tool, its stdout and any separate stderr. The pipes and watchdog end with `stack`."""
+    """Return the started tool and the read ends of its stdout and stderr. Stderr is None if it goes to stdout.
+
+    The read ends stay open until `stack` closes. So does the watchdog, which supervises the tool if nyl is killed.
+    nyl's copies of stdin and the write ends are closed as soon as the tool has started.
+    """
     with ExitStack() as until_started:
         stdout_read, stdout_write = open_pipe(reading=stack, writing=until_started)
         stderr_read: int | None = None
@@ -68,7 +72,7 @@ def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], 
         read_ends = [end for end in (stdout_read, stderr_read) if end is not None]
         watch = stack.enter_context(watchdog(call, read_ends))
         stdin = until_started.enter_context(_stdin(call))
-        # Every tool is started here.
+        # `start_detached` retries if a Ctrl-C that was meant for nyl kills the child before it executes the tool.
         process = start_detached(
             lambda: subprocess.Popen(  # noqa: TID251
                 [_encode(word) for word in call.argv],
@@ -78,6 +82,7 @@ def _start(call: ToolCall, stack: ExitStack) -> "tuple[subprocess.Popen[bytes], 
                 stdout=stdout_write,
                 stderr=stderr_write,
                 start_new_session=True,
+                # The locks on nyl's temporary directories keep a later run from removing them while the tool runs.
                 pass_fds=inherited_locks(call.cwd, Path(call.variables.get("TMPDIR", ""))),
             )
         )

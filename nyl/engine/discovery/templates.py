@@ -58,7 +58,7 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
 
 
 def _enabled_line(units: Sequence[ProposedUnit]) -> str:
-    """Enable the environments that `nyl discover` was asked for, except those that a problem disables."""
+    """Enable the environments that the command selected, as with `-e`, except those that a problem disables."""
     selected = [each for each in units if each.is_selected]
     is_enabled_in = {environment: each.enabled for each in selected for environment in each.instances}
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
@@ -72,7 +72,7 @@ def _enabled_line(units: Sequence[ProposedUnit]) -> str:
 
 
 def _first_environment(unit: ProposedUnit) -> str:
-    """Return the name that stands for a proposal's environments, which all have the same spec."""
+    """Return the name that stands for a proposal's environments (the keys of `instances`), which share one spec."""
     return next(iter(unit.instances))
 
 
@@ -150,8 +150,8 @@ def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], prefix: str = "", *, 
 def _field_with_fallback(field: str, values: Mapping[str, Any], fallback_value: Any) -> str:
     """Return a field whose last branch is the fallback, a value such as `envs/{{ environment.metadata.name }}`."""
     if isinstance(fallback_value, str) and not all(map(_is_inline, values.values())):
-        # The branches will be Jinja literals, in which the fallback's `{{ ... }}` is not rendered. Each environment
-        # therefore keeps its own branch.
+        # Such values become one expression, `{{ ("a" if ... else "b") | native }}`. The fallback's `{{ ... }}` is not
+        # rendered inside its strings, so it cannot stand for any environment, and each one keeps its own branch.
         own_branches = values
     else:
         own_branches = values_not_produced_by(fallback_value, values)
@@ -173,7 +173,10 @@ def _unbranched_field(field: str, values: Mapping[str, Any]) -> str | None:
 
 
 def _branched_field(field: str, values: Mapping[str, Any], prefix: str, adds_fallbacks: bool) -> str:
-    """Place the branches inside the field, because a repeated key would be invalid YAML before templating."""
+    """Place the branches inside the field, because a repeated key would be invalid YAML before templating.
+
+    `prefix` and `adds_fallbacks` are only passed on to `fields_yaml`, for values that are mappings.
+    """
     key = dump({field: 0}).removesuffix(" 0\n")  # `field:`, in quotes if YAML needs them
     # In mappings, each nested field has its own branches.
     if all(value and isinstance(value, Mapping) for value in values.values()):
@@ -218,7 +221,7 @@ def _is_inline(value: Any) -> bool:
 
 
 def _literal(value: Any) -> str:
-    """Return a Jinja literal without single quotes."""
+    """Return a Jinja literal without single quotes. A mapping ends in ` }`, so nested ones never end in `}}`."""
     if isinstance(value, Mapping):
         return "{" + ", ".join(f"{_literal(key)}: {_literal(item)}" for key, item in value.items()) + " }"
     if isinstance(value, list):
@@ -227,14 +230,14 @@ def _literal(value: Any) -> str:
 
 
 def _plain_field(field: str, value: Any) -> str:
-    # The workspace can be the user's template from --workspace, in whose tags `dump` would escape the quotes.
+    # The workspace can be a template from --workspace. `dump` could escape its quotes, which would break its tags.
     if field == "workspace" and _is_inline(value):
         return f"workspace: {_quoted_template(value)}\n"
     return dump({field: value})
 
 
 def _quoted_template(text: str) -> str:
-    # Templates are rendered before the YAML is parsed, so quotes inside their tags must not be escaped.
+    # Jinja runs before the YAML parser, so `{{ x['a'] }}` must not become `{{ x[''a''] }}`. A block needs no escapes.
     return f">-\n  {text}" if "'" in text else f"'{text}'"
 
 

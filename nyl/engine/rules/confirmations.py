@@ -141,8 +141,8 @@ def _confirmed_approvals(choice: ApprovalChoice, report: Report, question: Quest
     environments = [section.environment for section in report.environments]
     finished_or_confirmed = _finished(report) | question.plans.keys()
     awaiting = {address for address, row in _rows(report).items() if row.verdict is Result.AWAITING_APPROVAL}
-    # An approval without a digest covers only a unit that waits when its pass starts. A unit that began to wait during
-    # the pass has inputs that the person has not seen.
+    # Suppose that `app` began to wait during this pass, because `db` changed its inputs. In the next pass, a plain
+    # `--approve app` or --approve-all would cover those inputs, which the person has not seen. Both are thus dropped.
     awaiting_unconfirmed = awaiting - finished_or_confirmed
 
     def is_kept(option: str) -> bool:

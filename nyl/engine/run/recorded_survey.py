@@ -1,5 +1,7 @@
 """Find each unit's status for `nyl status`, without running the project's commands or rendering its manifests.
 
+The result is a *survey*: the decisions that a run would make, found without a lease and without writing.
+
 The execution key of some units includes a *fingerprint*, a hash of further inputs. It has one of two origins:
 
 * A command, such as `fingerprint: git describe --tags`. `_AssumedInputs` stands in for running it.
@@ -7,7 +9,8 @@ The execution key of some units includes a *fingerprint*, a hash of further inpu
   `_RecordedUnits.complete` stands in for that.
 
 Without a key, such a unit would be reported as ready and its consumers as blocked. Both stand-ins therefore assume that
-the fingerprint in the unit's desired document is still valid, if its spec, references and files are as recorded.
+the fingerprint in the unit's desired document is still valid, if its spec, references and files are as recorded. For
+example, a unit with the command above is still reported as current after a new tag.
 """
 
 from collections.abc import Iterator, Mapping
@@ -37,7 +40,7 @@ def survey_recorded(
     invocation: Invocation, prepared: PreparedEnvironment, snapshot: StateSnapshot
 ) -> tuple[Survey, frozenset[str]]:
     """Return the status of every unit, and the names of those whose recorded fingerprint was assumed."""
-    # Without slots (checkouts), no command runs, and drivers complete specs only from their caches.
+    # Commands run in checkouts, called slots. Without them, none runs, and drivers complete specs only from caches.
     start = start_survey(invocation, prepared, snapshot, slots=None, planning=False)
     documents = _latest_documents(snapshot, invocation.workspace.clock.now())
     recorded = _RecordedUnits(invocation, prepared, documents, cached_completion=start.own.complete)
@@ -57,7 +60,7 @@ class _RecordedUnits(Struct):
     cached_completion: CompletionOf
     """Returns a completion without rendering, or None if the driver has not cached it."""
     assumed: set[str] = set()
-    """The units for which `assume_unchanged` has returned a document."""
+    """The units for which `assume_unchanged` has returned a document. msgspec copies the default per instance."""
 
     def complete(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> Completion | None:
         """Return the cached completion, or else the recorded one. With None, the unit gets no execution key."""
@@ -66,16 +69,16 @@ class _RecordedUnits(Struct):
         document = self.assume_unchanged(unit, resolved_spec)
         if document is None:
             return None
-        # `assume_unchanged` ignores `dependsOn`, so that field must come from the present spec.
+        # `assume_unchanged` does not compare `dependsOn`, whose producers' keys may have changed. Use the present one.
         completed = {**document.resolved_spec, "dependsOn": resolved_spec.get("dependsOn", [])}
-        # A completion also has `readiness`, the obstacles to a teardown that the driver reported.
+        # `readiness` lists the unmet requirements for a teardown, as the driver last reported them.
         return Completion(completed, document.inputs.fingerprint, document.readiness)
 
     def assume_unchanged(self, unit: CheckedUnit, resolved_spec: Mapping[str, Any]) -> DesiredUnit | None:
         """If a unit's known inputs equal those of its latest document, add it to `assumed` and return the document.
 
-        This compares the declared spec and files, the values of the references (from `resolved_spec`), and the files
-        that the driver would render.
+        This compares the spec after templating (`unit.rendered`), the declared files, the values of the references
+        (from `resolved_spec`), and the files from which the driver would render manifests.
         """
         document = self._document_of(unit)
         if document is None or document.unit.kind != unit.rendered.kind:
@@ -97,7 +100,7 @@ class _RecordedUnits(Struct):
         return None
 
     def _has_same_manifest_sources(self, unit: CheckedUnit, document: DesiredUnit) -> bool:
-        """Return whether a unit renders the same files as at its recorded commit. True if it renders none.
+        """Return whether the sources of a unit's manifests are the same as at its recorded commit, or it has none.
 
         A KubernetesPublication does not declare its files. Its driver lists them in `source_paths` instead.
         """
@@ -115,7 +118,7 @@ class _RecordedUnits(Struct):
             return False
 
     def _manifest_sources(self, unit: CheckedUnit, commit: str) -> Iterator[tuple[str, str]]:
-        """Yield the path and Git object ID of each file that a unit renders."""
+        """Yield the path and Git object ID of each file from which a unit's manifests are rendered."""
         assert hasattr(unit.driver, "source_paths")
         workspace = self.invocation.workspace
         listing = workspace.listing(commit)
@@ -127,8 +130,8 @@ class _RecordedUnits(Struct):
 class _AssumedInputs(KeyInputs, frozen=True, kw_only=True):
     """Returns a unit's input record, with the recorded fingerprint in place of its command's result.
 
-    The base class returns None for every unit with a fingerprint command. This class returns None only if no recorded
-    fingerprint may be assumed, and the unit then gets no execution key.
+    With `fingerprints=None`, the base class skips the command and returns None. This class returns None only if no
+    recorded fingerprint may be assumed, and the unit then gets no execution key.
     """
 
     recorded: _RecordedUnits

@@ -61,7 +61,7 @@ def vendor(workspace: Workspace, request: VendorRequest) -> Report:
         raise NylError(Code.VENDOR_DISABLED, message, fix)
     # `no_cache` renders every Release again instead of reusing an earlier result.
     options = RenderOptions(offline=request.check_only, refresh=request.refresh, no_cache=True)
-    untracked_inputs = open_carry_files(workspace)
+    untracked_inputs = open_carry_files(workspace)  # the files that targets name in `carryFileFromWorktree`
     session = worktree_session(workspace, options, untracked_inputs)
     if request.check_only:
         return _check_snapshot(workspace, session, prune=request.prune)

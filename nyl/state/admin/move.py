@@ -49,14 +49,14 @@ def copy_state(
 ) -> dict[str, str]:
     """Copy a state with its history and evidence refs to `target`, and return the target's state tips.
 
-    `snapshot` must have been read under the source's lease, and `arrival` describes the new commits. An earlier
-    attempt's result is reused, and a mirror of the source is replaced.
+    `snapshot` must have been read under the source's lease, and `arrival` describes the new commits. The target may
+    have no state, a mirror of the source, which is replaced, or an interrupted attempt's copy, which is returned.
 
     Raises NYL-STATE-EXISTS if the target has another state or is the source itself, NYL-LEASE-LOST if the source has
     lost the lease that distinguishes it from the target, and NYL-PUSH-REFUSED.
     """
     _check_distinct(source, target, snapshot)
-    tips = target.look()
+    tips = target.look()  # Fetches the target's refs.
     refs = target.refs
     source.fetch_history(snapshot.desired_commit, snapshot.observed_commit)
     target.fetch_history(*tips.state)
@@ -68,7 +68,7 @@ def copy_state(
     # Evidence refs keep the checkpoints that an uncertain unit may need.
     evidence = {refs.evidence(run): ref.commit for run, ref in snapshot.evidence.items()}
     for commit in dict.fromkeys((snapshot.desired_commit, snapshot.observed_commit, *evidence.values())):
-        hand_over(commit, giver=source.repository, taker=target.repository)
+        hand_over(commit, giver=source.repository, taker=target.repository)  # Copies the Git objects between clones.
     # A mirror's tips are already in the source's history, so the new commits need only the source's tips as parents.
     tips_to_build_on = {} if is_mirror else tips.commits
     commits = _write_move_commits(source, target, tips_to_build_on, snapshot, arrival)
@@ -122,7 +122,7 @@ def _replaceable_files(target: StateAccess, tips: RefTips, tip: str, new_files: 
     if record is None:  # There is no state.yaml.
         if not was_state_deleted(target, tip):
             check_free(target, tips)
-    elif record.moved is None:
+    elif record.moved is None:  # The state is active, so it must be empty or an earlier copy.
         contents = target.documents.contents(tree.values())
         # Apart from these two records, an empty state has no files, and an earlier copy has only `new_files`.
         compared_paths = tree.keys() - {paths.state, paths.environment}
@@ -151,7 +151,7 @@ def _push(target: StateAccess, updates: list[RefUpdate], commits: dict[str, str]
         tips_after_push = target.look()
         if any(tips_after_push.at(ref) != commit for ref, commit in commits.items()):
             raise push_refused(target.refs, result, target.remote.description)
-    target.seen.remember(commits)
+    target.seen.remember(commits)  # Lets later commands detect that a ref has lost these commits.
     return commits
 
 
@@ -191,7 +191,7 @@ def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot
         tip = tips.at(half.ref)
         if tip is None or source.repository.resolve(tip) is None:
             return False
-        return source.seen.contains(half.commit, ancestor=tip)
+        return source.seen.contains(half.commit, ancestor=tip)  # Whether `tip` is in the commit's history.
 
     return all(map(is_contained, _halves(target, snapshot)))
 

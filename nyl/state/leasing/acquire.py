@@ -8,6 +8,10 @@
 3. B pushes again, now expecting the lease that it last fetched, if any. The next fetch finds B's own lease.
 4. B checks that no other run ref blocks it, and returns a `Grant` with the dead runs to import.
 
+Three types carry data between the steps. `Leftovers` has the lease that a push replaces, and in `tidying`, the
+deletions of earlier runs' refs that have nothing to import. `Position` has this run's lease, run record and commits. A
+`Handover` lets dev's run push prod's lease together with its own release, so that prod's run skips its first push.
+
 The push result is not trusted. A push can fail after the remote accepted it, or succeed because another runner pushed
 the same object. A lease commit contains a random nonce, so a run owns the lease exactly if its commit is on the ref.
 """
@@ -137,8 +141,7 @@ def take(access: StateAccess, request: RunRequest, wait: timedelta | None) -> Gr
 def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers | None = None) -> LeasePush:
     """Write the first commits of a run's refs, and return the updates that take the lease, without pushing them.
 
-    `replaced` has the lease to replace, and in `tidying`, the deletions of earlier runs' refs that have nothing to
-    import. Without it, the push expects that there is no lease.
+    Without `replaced`, the push expects that there is no lease.
     """
     refs = access.refs
     now = access.clock.now()
@@ -164,7 +167,8 @@ def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers 
 def _has_passed_deadline(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
     """Return whether the lease or a run is still marked as active, but has passed its deadline at `now`.
 
-    Always False for a lease in another state than HELD, such as a broken one.
+    A fast clock would then take a live run for a dead one. Always False for a lease that is not HELD, such as a broken
+    one.
     """
     if lease is not None and lease.state is not LeaseState.HELD:
         return False
@@ -187,7 +191,7 @@ class _Acquisition:
         self._refusals = 0
         """The number of consecutive pushes that failed although the lease had not moved."""
         self._retry_pauses = attempts(access.clock.sleep, limit=None)
-        next(self._retry_pauses)  # Each later `next` sleeps, but the first one does not.
+        next(self._retry_pauses)  # Skip attempt 1, so that each `next` in `_sleep_before_retry` sleeps.
 
     def acquire(self) -> Grant:
         """Push, fetch and wait in turn, until the lease is granted or a step raises an error."""
@@ -244,7 +248,7 @@ class _Acquisition:
             self._refusals = 0
             return
         limit = _RACE_RETRIES if result.outpaced else _REJECTION_RETRIES
-        if self._refusals >= limit or not result.answered:
+        if self._refusals >= limit or not result.answered:  # The remote keeps refusing, or did not respond.
             raise push_refused(self._access.refs, result, self._access.remote.description)
         self._refusals += 1
         self._sleep_before_retry()
@@ -344,6 +348,7 @@ class _Acquisition:
         return lead
 
     def _is_available(self, assessment: LeaseAssessment) -> bool:
+        """A dead run blocks an operation that does not import it. A live run blocks every operation."""
         return assessment.importable if self._request.imports else assessment.free
 
     def _report_wait(self, assessment: LeaseAssessment) -> None:

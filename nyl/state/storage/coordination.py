@@ -190,7 +190,8 @@ class CoordinationReader:
         return explain_corrupt_ref(self._refs, ref, commit, self._delete_command)
 
     def _files(self, commit: str) -> dict[str, StoredFile]:
-        # `resolve` finds only commits. With an empty `peel`, it finds an object of any type.
+        # A ref that points to a blob or a tree is corrupt. With an empty `peel`, `resolve` finds those objects too. If
+        # the object is missing from the clone, `tree` raises NYL-GIT-FAILED instead.
         is_commit = self._objects.resolve(commit) is not None
         if not is_commit and self._objects.resolve(commit, peel="") is not None:
             raise corrupt(Origin(commit, RUN_FILE), "the ref does not point to a commit")
