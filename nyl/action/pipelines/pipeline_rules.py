@@ -123,14 +123,14 @@ def _select_for_pull_request(changed: Set[str], reads: Reads, progress_of: _Prog
     """Include the changed pipelines and their readers, and those of their producers that may have work."""
     affected = _with_readers(changed, reads)
     related = _with_producers(affected, reads)
-    may_have_work = affected | _behind_with_readers(related - affected, reads, progress_of)
+    may_have_work = affected | _behind_and_their_readers(related - affected, reads, progress_of)
     return PipelineSelection(included=related & may_have_work)
 
 
 def _select_for_form(requested: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
     """Include the requested pipelines and those that must be deployed with them, even if they are stalled."""
-    may_have_work = _behind_with_readers(reads.keys(), reads, progress_of)
-    return PipelineSelection(included=_closure(requested, _links(may_have_work, reads)))
+    may_have_work = _behind_and_their_readers(reads.keys(), reads, progress_of)
+    return PipelineSelection(included=_reachable(requested, _deployment_partners(may_have_work, reads)))
 
 
 def _select_for_merge(changed: Set[str], reads: Reads, progress_of: _ProgressOf) -> PipelineSelection:
@@ -139,19 +139,19 @@ def _select_for_merge(changed: Set[str], reads: Reads, progress_of: _ProgressOf)
     The changed pipelines, and those that must be deployed with them, are included despite a stall.
     """
     affected = _with_readers(changed, reads)
-    may_have_work = affected | _behind_with_readers(reads.keys() - affected, reads, progress_of)
-    links = _links(may_have_work, reads)
-    required = _closure(changed, links)
+    may_have_work = affected | _behind_and_their_readers(reads.keys() - affected, reads, progress_of)
+    partners = _deployment_partners(may_have_work, reads)
+    required = _reachable(changed, partners)
     stalled = dict[str, Stall]()
     for pipeline in sorted(may_have_work - required):
-        deployed_together = (pipeline, *sorted(_closure({pipeline}, links)))
+        deployed_together = (pipeline, *sorted(_reachable({pipeline}, partners)))
         stalls = (progress_of(member).stall for member in deployed_together)
         if first_stall := next(filter(None, stalls), None):
             stalled[pipeline] = first_stall
     return PipelineSelection(included=may_have_work - stalled.keys(), stalled=stalled)
 
 
-def _behind_with_readers(pipelines: Set[str], reads: Reads, progress_of: _ProgressOf) -> set[str]:
+def _behind_and_their_readers(pipelines: Set[str], reads: Reads, progress_of: _ProgressOf) -> set[str]:
     behind = {pipeline for pipeline in sorted(pipelines) if not progress_of(pipeline).is_up_to_date}
     # A reader that is up to date gets work when its producer's outputs change.
     return _with_readers(behind, reads)
@@ -213,26 +213,26 @@ def _staging_in_other_pipelines(
                 yield from environments_with_unit
 
 
-def _links(may_have_work: Set[str], reads: Reads) -> Reads:
+def _deployment_partners(may_have_work: Set[str], reads: Reads) -> Reads:
     """Return the pairs that must be deployed together, in both directions: a producer with work, and each reader."""
-    links = {name: set[str]() for name in reads}
+    partners = {name: set[str]() for name in reads}
     for reader, producers in reads.items():
         for producer in producers & may_have_work:
-            links[reader].add(producer)
-            links[producer].add(reader)
-    return links
+            partners[reader].add(producer)
+            partners[producer].add(reader)
+    return partners
 
 
 def _with_readers(pipelines: Iterable[str], reads: Reads) -> set[str]:
     readers = {name: {reader for reader in reads if name in reads[reader]} for name in reads}
-    return _closure(pipelines, readers)
+    return _reachable(pipelines, readers)
 
 
 def _with_producers(pipelines: Iterable[str], reads: Reads) -> set[str]:
-    return _closure(pipelines, reads)
+    return _reachable(pipelines, reads)
 
 
-def _closure(start: Iterable[str], edges: Reads) -> set[str]:
+def _reachable(start: Iterable[str], edges: Reads) -> set[str]:
     found = set(start)
     while added := {neighbor for name in found for neighbor in edges[name]} - found:
         found |= added

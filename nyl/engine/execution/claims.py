@@ -110,7 +110,7 @@ class ClaimGuard:
 
     def __init__(self, states: States, units: RecordedUnits) -> None:
         self._states = states
-        self._units = units
+        self._loader = units
         self._lock = Lock()
         self._own_units: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
@@ -138,48 +138,6 @@ class ClaimGuard:
                 self._competing_declarations(source_commit, Work.EXECUTION)
                 self._readable_other_states()
 
-    def read_successors(
-        self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims
-    ) -> None:
-        """Read the claims of the leaving units' possible successors with `find`. Call it while no unit runs.
-
-        `ledger`, here and below, is the state with the run's own results on top.
-        """
-        for document in leaving:
-            driver = self._units.workspace.recorded_driver(document.unit)
-            if _is_teardown_by_command(document):
-                # The operator asked for this teardown, so the unit was not merely renamed.
-                continue
-            if document.unit.kind == SCRIPT_KIND or not has_claims(driver):
-                # Only a driver that finds its resources at run time can find them under another name.
-                continue
-            with self._lock, suppress(NylError):  # `request` reports the error for its unit
-                self._sync_with(ledger)
-                self._read_successor_claims(document, claim_namespace(driver), source_commit, find)
-
-    def _read_successor_claims(
-        self, leaving: DesiredUnit, namespace: object, source_commit: str, find: FindClaims
-    ) -> None:
-        unit = self._own_units[leaving.unit.name]
-        may_have_resources = unit.claims is None or bool(rules.established(unit.claims))
-        if not may_have_resources:
-            return  # A successor has nothing to take over.
-        for new in self._possible_successors(unit, leaving, source_commit):
-            # Drivers with the same namespace, such as Terraform and OpenTofu, name their resources alike.
-            is_comparable = new.claims is not None and new.namespace == namespace
-            if is_comparable and new.declaration not in self._successor_claims:
-                self._successor_claims[new.declaration] = find(new)
-
-    def _possible_successors(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
-        """Return the units that were declared after `leaving` last ran, and are not known to have their own resources.
-
-        Units that HEAD declares, but the source commit does not, are left out. Reading their claims would run their
-        code, which this environment does not trust yet.
-        """
-        before = self._declared_at(leaving.source_commit)
-        declared = self._declared_at(source_commit)
-        return rules.unproven_units(unit, before, declared.values(), self._all_owners())
-
     def request(
         self, document: DesiredUnit, work: Work, ledger: Ledger, source_commit: str, found: Claims | None = None
     ) -> Request | None:
@@ -188,14 +146,14 @@ class ClaimGuard:
         A refusal is not raised, but stored in the request's `error`.
         """
         identity = document.unit
-        if not has_claims(self._units.workspace.recorded_driver(identity), document.spec):
+        if not has_claims(self._loader.workspace.recorded_driver(identity), document.spec):
             return None
         probed = found or {}
         with self._lock:
             self._sync_with(ledger)
             request = Request(self._unit_before_request(document, ledger), work, wanted={}, source_commit=source_commit)
             try:
-                static = _document_claims(self._units, document) or {}
+                static = _document_claims(self._loader, document) or {}
                 wanted = {**static, **dict.fromkeys(probed, ABSENT)}
                 declared = self._declarations_to_check(document, work, ledger, source_commit)
                 request = replace(request, wanted=wanted, declared=declared)
@@ -208,12 +166,6 @@ class ClaimGuard:
             # From here on, a second unit of this run that wants the same resource is refused.
             self._set_own_unit(replace(request.unit, claims=request.reserved))
             return request
-
-    def has_static_claims(self, unit: RenderedUnit, source_commit: str) -> bool:
-        """Return whether a unit's declaration determines its claims, whatever the values of its references are."""
-        with self._lock:
-            declared = self._declared_at(source_commit).get((self._units.environment, unit.name, unit.kind))
-        return declared is not None and declared.claims is not None
 
     def _unit_before_request(self, document: DesiredUnit, ledger: Ledger) -> Claimant:
         """Return a unit with the claims that it has before its request."""
@@ -251,55 +203,13 @@ class ClaimGuard:
 
         For example, a unit has moved here from dev. The source commit still declares it in dev, but HEAD does not.
         """
-        at_head = self._declared_at(self._units.workspace.head or request.source_commit)
+        at_head = self._declared_at(self._loader.workspace.head or request.source_commit)
         declaration = request.unit.declaration
         is_only_at_head = declaration in at_head and declaration not in self._declared_at(request.source_commit)
         if not is_only_at_head:
             return False
         request_at_head = replace(request, declared=ClaimIndex(at_head.values()))
         return self._conflict_error(request_at_head) is None
-
-    def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
-        """Check a declared script's claims without reserving them.
-
-        Return the error of a conflict, or else a warning if the script has dropped a claim, or else None.
-        """
-        with self._lock:
-            self._sync_with(ledger)
-            new = Claimant(self._units.environment, unit.name, unit.kind, claims={})
-            recorded = replace(self._own_units.get(unit.name, new), location=unit.location)
-            wanted = rules.named_claims(unit.spec)
-            declared = self._competing_declarations(source_commit, Work.EXECUTION)
-            request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
-            if error := self._conflict_error(request):
-                return error
-            added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
-            if error := rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added)):
-                return error
-            dropped = self._dropped_claims(recorded, declared, source_commit)
-            return rules.dropped_claims_warning(recorded, dropped)
-
-    def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
-        """Like `request`, but for a teardown that is only planned.
-
-        Suppose that a commit removes `db` and adds `cache`. The teardown of `db` can be refused until `cache` has run,
-        because `cache` may be its successor. If the resources of `cache` do not exist, it is a different unit, which
-        a reconcile would run first. The plan therefore assumes that `cache` has run.
-
-        This method does not hold the lock throughout.
-        """
-        request = self.request(document, Work.TEARDOWN, ledger, source_commit)
-        if request is None or request.error is None:
-            return
-        for new in self._possible_successors(request.unit, document, source_commit):
-            is_comparable = new.environment == document.unit.environment and new.claims is not None
-            if not is_comparable or new.declaration in self._assumed_to_run_first:
-                continue
-            if _are_all_absent(find(new)):
-                self._assumed_to_run_first.add(new.declaration)
-        # Undo the first request, and repeat it without the units that will have run by then.
-        self._set_own_unit(request.unit)
-        self.request(document, Work.TEARDOWN, ledger, source_commit)
 
     def confirm(self, name: str, found: Claims) -> NylError | None:
         """Check and record the claims that a unit's driver found. Return a refusal, and store it in the request."""
@@ -326,6 +236,25 @@ class ClaimGuard:
             return error or rules.preview_adoption_error(request.unit, found)
         return error
 
+    def _reread_other_states(self, request: Request) -> None:
+        """Reread environments that may take the same resource, now that this unit's start record is visible to them.
+
+        If two runs claim a resource at the same time, at least one of them then sees the other's start record.
+        """
+        wants_new_resource = not request.wanted.keys() <= rules.established(request.unit.claims).keys()
+        is_new_script_claim = request.unit.is_script and wants_new_resource
+        if is_new_script_claim and self._other_states:
+            # Reread all environments, because another run may declare the claim in a commit that is unknown here.
+            # Unlike Terraform, a script has no state lock that would stop the second run.
+            self._states.invalidate()
+            self._other_states = dict(_other_environments(self._states, self._loader.environment))
+            return
+        candidates = request.declared.candidates(request.wanted)
+        competing = {unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)}
+        declared_environments = self._loader.workspace.worktree.declared.keys()
+        for name in competing & self._other_states.keys() & declared_environments:
+            self._other_states[name] = _environment_claimants(self._states, name)
+
     def can_release(self, name: str) -> bool:
         """Return whether nyl may forget a preview's unit after its teardown was refused.
 
@@ -346,51 +275,136 @@ class ClaimGuard:
         # A resource that only the preview has recorded would be left behind without an owner.
         return all(has_owner({resource: instance}) for resource, instance in used.items())
 
-    @property
-    def _is_preview(self) -> bool:
-        environment = self._units.workspace.worktree.environments.get(self._units.environment)
-        return environment is not None and environment.is_preview
+    def has_static_claims(self, unit: RenderedUnit, source_commit: str) -> bool:
+        """Return whether a unit's declaration determines its claims, whatever the values of its references are."""
+        with self._lock:
+            declared = self._declared_at(source_commit).get((self._loader.environment, unit.name, unit.kind))
+        return declared is not None and declared.claims is not None
 
-    @cached_property
-    def _other_states(self) -> dict[str, ClaimIndex | NylError]:
-        """The owners in each other environment, or the error that prevents reading its state."""
-        return dict(_other_environments(self._states, self._units.environment))
+    def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
+        """Check a declared script's claims without reserving them.
 
-    def _set_own_unit(self, unit: Claimant) -> None:
-        self._own_units[unit.name] = unit
-        self._own_index.add(unit)
+        Return the error of a conflict, or else a warning if the script has dropped a claim, or else None.
+        """
+        with self._lock:
+            self._sync_with(ledger)
+            new = Claimant(self._loader.environment, unit.name, unit.kind, claims={})
+            recorded = replace(self._own_units.get(unit.name, new), location=unit.location)
+            wanted = rules.named_claims(unit.spec)
+            declared = self._competing_declarations(source_commit, Work.EXECUTION)
+            request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
+            if error := self._conflict_error(request):
+                return error
+            added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
+            if error := rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added)):
+                return error
+            dropped = self._dropped_claims(recorded, declared, source_commit)
+            return rules.dropped_claims_warning(recorded, dropped)
 
-    def _sync_with(self, ledger: Ledger) -> None:
-        """Forget the units that the run has torn down or released, and add the recorded ones that are still missing."""
-        for name in self._own_units.keys() & ledger.dropped:
-            del self._own_units[name]
-        for name, document in ledger.recorded.items():
-            if name not in self._own_units and document.unit.uid is not None:
-                self._set_own_unit(_recorded_claimant(self._units, document, ledger.observed_of(name)))
-        # These units have a dead run's record that this run has yet to import.
-        pending = set(ledger.takeover.pending)
-        unfinished = _unfinished_claimants(self._units, ledger.snapshot) if pending else ()
-        self._dead_run_units = [unit for unit in unfinished if unit.name in pending]
+    def _dropped_claims(self, recorded: Claimant, declared: ClaimIndex, commit: str) -> list[str]:
+        """Return the claims of a recorded script that no declaration has any longer."""
+        names = recorded.claims or {}
+        claimed: dict[str, str | None] = {}
+        for other in declared.candidates(names):
+            claimed |= dict.fromkeys(other.claims or (), ABSENT)
+        for unit in self._rendered_units(commit).values():
+            if unit.kind == SCRIPT_KIND:
+                claimed |= rules.named_claims(unit.spec)
+        return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
 
-    def _readable_other_states(self) -> list[ClaimIndex]:
-        return [units for units in self._other_states.values() if isinstance(units, ClaimIndex)]
+    def read_successors(
+        self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims
+    ) -> None:
+        """Read the claims of the leaving units' possible successors with `find`. Call it while no unit runs.
 
-    def _units_of_other_states(self) -> Iterator[Claimant]:
-        for units in self._readable_other_states():
-            yield from units
+        `ledger`, here and below, is the state with the run's own results on top.
+        """
+        for document in leaving:
+            driver = self._loader.workspace.recorded_driver(document.unit)
+            if _is_teardown_by_command(document):
+                # The operator asked for this teardown, so the unit was not merely renamed.
+                continue
+            if document.unit.kind == SCRIPT_KIND or not has_claims(driver):
+                # Only a driver that finds its resources at run time can find them under another name.
+                continue
+            with self._lock, suppress(NylError):  # `request` reports the error for its unit
+                self._sync_with(ledger)
+                self._read_successor_claims(document, claim_namespace(driver), source_commit, find)
 
-    def _all_owners(self) -> list[Claimant]:
-        """Return the recorded and started units of all environments."""
-        return [*self._own_units.values(), *self._dead_run_units, *self._units_of_other_states()]
+    def _read_successor_claims(
+        self, leaving: DesiredUnit, namespace: object, source_commit: str, find: FindClaims
+    ) -> None:
+        unit = self._own_units[leaving.unit.name]
+        may_have_resources = unit.claims is None or bool(rules.established(unit.claims))
+        if not may_have_resources:
+            return  # A successor has nothing to take over.
+        for new in self._possible_successors(unit, leaving, source_commit):
+            # Drivers with the same namespace, such as Terraform and OpenTofu, name their resources alike.
+            is_comparable = new.claims is not None and new.namespace == namespace
+            if is_comparable and new.declaration not in self._successor_claims:
+                self._successor_claims[new.declaration] = find(new)
 
-    def _possible_owners(self, claims: Claims) -> list[Claimant]:
-        """Like `_all_owners`, but use the indexes to leave out most of the units that have none of `claims`."""
-        names = dict.fromkeys(unit.name for unit in self._own_index.candidates(claims))
-        owners = [self._own_units[name] for name in names if name in self._own_units]
-        owners += self._dead_run_units
-        for units in self._readable_other_states():
-            owners += units.candidates(claims)
-        return owners
+    def _possible_successors(self, unit: Claimant, leaving: DesiredUnit, source_commit: str) -> list[Claimant]:
+        """Return the units that were declared after `leaving` last ran, and are not known to have their own resources.
+
+        Units that HEAD declares, but the source commit does not, are left out. Reading their claims would run their
+        code, which this environment does not trust yet.
+        """
+        before = self._declared_at(leaving.source_commit)
+        declared = self._declared_at(source_commit)
+        return rules.unproven_units(unit, before, declared.values(), self._all_owners())
+
+    def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
+        """Like `request`, but for a teardown that is only planned.
+
+        Suppose that a commit removes `db` and adds `cache`. The teardown of `db` can be refused until `cache` has run,
+        because `cache` may be its successor. If the resources of `cache` do not exist, it is a different unit, which
+        a reconcile would run first. The plan therefore assumes that `cache` has run.
+
+        This method does not hold the lock throughout.
+        """
+        request = self.request(document, Work.TEARDOWN, ledger, source_commit)
+        if request is None or request.error is None:
+            return
+        for new in self._possible_successors(request.unit, document, source_commit):
+            is_comparable = new.environment == document.unit.environment and new.claims is not None
+            if not is_comparable or new.declaration in self._assumed_to_run_first:
+                continue
+            if _are_all_absent(find(new)):
+                self._assumed_to_run_first.add(new.declaration)
+        # Undo the first request, and repeat it without the units that will have run by then.
+        self._set_own_unit(request.unit)
+        self.request(document, Work.TEARDOWN, ledger, source_commit)
+
+    def _successors_with_claims(self, request: Request) -> Iterator[Claimant]:
+        """Yield the declared units with the claims that `read_successors` found for them."""
+        if not self._successor_claims:
+            return
+        for unit in request.declared:
+            claims = self._successor_claims.get(unit.declaration)
+            if isinstance(claims, Mapping):
+                yield replace(unit, claims=claims)
+
+    def _successor_error(self, request: Request, document: DesiredUnit) -> NylError | None:
+        """Refuse a teardown while the unit may have a successor, even one whose Terraform state has a new location."""
+        if request.work is not Work.TEARDOWN or _is_teardown_by_command(document):
+            return None
+        unit = request.unit
+        before = self._declared_at(document.source_commit)
+        owners = self._all_owners()
+        # 1. A new unit has not run yet, and has the same name or source, or claims that are unknown or were refused.
+        not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
+        if error := rules.successor_error(unit, before, not_run_yet, owners):
+            return error
+        # 2. `read_successors` could not read the claims of a new unit that is not proven to have other resources.
+        for new in rules.unproven_units(unit, before, request.declared, owners):
+            if new.environment != unit.environment:
+                continue  # This job is not expected to have another environment's credentials.
+            claims_or_reason = self._successor_claims.get(new.declaration)
+            if isinstance(claims_or_reason, str):
+                return rules.unknown_claims_error(unit, new, claims_or_reason)
+        # 3. `read_successors` found that a new unit uses one of the leaving unit's resources.
+        return rules.teardown_error(unit, rules.established(unit.claims), self._successors_with_claims(request))
 
     def _conflict_error(self, request: Request) -> NylError | None:
         """Return the error if another unit may use one of the wanted resources."""
@@ -431,83 +445,61 @@ class ClaimGuard:
 
         Otherwise two scripts that swap their resources would block each other.
         """
-        is_own_script = owner.is_script and owner.environment == self._units.environment
+        is_own_script = owner.is_script and owner.environment == self._loader.environment
         if not is_own_script or request.unit.is_same_unit(owner):
             return owner
         return rules.without_dropped_claims(owner, self._rendered_units(request.source_commit))
-
-    def _render_units(self, commit: str) -> Mapping[str, RenderedUnit]:
-        """Render all units of this environment, even if it is a preview. `_declared_at` omits those without claims."""
-        project = self._units.workspace.partial_project_at(commit)
-        environment = project.environments.get(self._units.environment)
-        if environment is None:
-            return {}
-        return project.render_adding(environment, Problems()).units
 
     def _is_later_name(self, declared: Claimant, request: Request) -> bool:
         """Return whether `declared` is the requesting unit itself, renamed at HEAD but not yet in the source commit."""
         is_rename = declared.environment == request.unit.environment and request.unit.name in declared.former_names
         return is_rename and declared.declaration not in self._declared_at(request.source_commit)
 
-    def _dropped_claims(self, recorded: Claimant, declared: ClaimIndex, commit: str) -> list[str]:
-        """Return the claims of a recorded script that no declaration has any longer."""
-        names = recorded.claims or {}
-        claimed: dict[str, str | None] = {}
-        for other in declared.candidates(names):
-            claimed |= dict.fromkeys(other.claims or (), ABSENT)
-        for unit in self._rendered_units(commit).values():
-            if unit.kind == SCRIPT_KIND:
-                claimed |= rules.named_claims(unit.spec)
-        return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
+    @property
+    def _is_preview(self) -> bool:
+        environment = self._loader.workspace.worktree.environments.get(self._loader.environment)
+        return environment is not None and environment.is_preview
 
-    def _successors_with_claims(self, request: Request) -> Iterator[Claimant]:
-        """Yield the declared units with the claims that `read_successors` found for them."""
-        if not self._successor_claims:
-            return
-        for unit in request.declared:
-            claims = self._successor_claims.get(unit.declaration)
-            if isinstance(claims, Mapping):
-                yield replace(unit, claims=claims)
+    @cached_property
+    def _other_states(self) -> dict[str, ClaimIndex | NylError]:
+        """The owners in each other environment, or the error that prevents reading its state."""
+        return dict(_other_environments(self._states, self._loader.environment))
 
-    def _successor_error(self, request: Request, document: DesiredUnit) -> NylError | None:
-        """Refuse a teardown while the unit may have a successor, even one whose Terraform state has a new location."""
-        if request.work is not Work.TEARDOWN or _is_teardown_by_command(document):
-            return None
-        unit = request.unit
-        before = self._declared_at(document.source_commit)
-        owners = self._all_owners()
-        # 1. A new unit has not run yet, and has the same name or source, or claims that are unknown or were refused.
-        not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
-        if error := rules.successor_error(unit, before, not_run_yet, owners):
-            return error
-        # 2. `read_successors` could not read the claims of a new unit that is not proven to have other resources.
-        for new in rules.unproven_units(unit, before, request.declared, owners):
-            if new.environment != unit.environment:
-                continue  # This job is not expected to have another environment's credentials.
-            claims_or_reason = self._successor_claims.get(new.declaration)
-            if isinstance(claims_or_reason, str):
-                return rules.unknown_claims_error(unit, new, claims_or_reason)
-        # 3. `read_successors` found that a new unit uses one of the leaving unit's resources.
-        return rules.teardown_error(unit, rules.established(unit.claims), self._successors_with_claims(request))
+    def _set_own_unit(self, unit: Claimant) -> None:
+        self._own_units[unit.name] = unit
+        self._own_index.add(unit)
 
-    def _reread_other_states(self, request: Request) -> None:
-        """Reread environments that may take the same resource, now that this unit's start record is visible to them.
+    def _sync_with(self, ledger: Ledger) -> None:
+        """Forget the units that the run has torn down or released, and add the recorded ones that are still missing."""
+        for name in self._own_units.keys() & ledger.dropped:
+            del self._own_units[name]
+        for name, document in ledger.recorded.items():
+            if name not in self._own_units and document.unit.uid is not None:
+                self._set_own_unit(_recorded_claimant(self._loader, document, ledger.observed_of(name)))
+        # These units have a dead run's record that this run has yet to import.
+        pending = set(ledger.takeover.pending)
+        unfinished = _unfinished_claimants(self._loader, ledger.snapshot) if pending else ()
+        self._dead_run_units = [unit for unit in unfinished if unit.name in pending]
 
-        If two runs claim a resource at the same time, at least one of them then sees the other's start record.
-        """
-        wants_new_resource = not request.wanted.keys() <= rules.established(request.unit.claims).keys()
-        is_new_script_claim = request.unit.is_script and wants_new_resource
-        if is_new_script_claim and self._other_states:
-            # Reread all environments, because another run may declare the claim in a commit that is unknown here.
-            # Unlike Terraform, a script has no state lock that would stop the second run.
-            self._states.invalidate()
-            self._other_states = dict(_other_environments(self._states, self._units.environment))
-            return
-        candidates = request.declared.candidates(request.wanted)
-        competing = {unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)}
-        declared_environments = self._units.workspace.worktree.declared.keys()
-        for name in competing & self._other_states.keys() & declared_environments:
-            self._other_states[name] = _environment_claimants(self._states, name)
+    def _readable_other_states(self) -> list[ClaimIndex]:
+        return [units for units in self._other_states.values() if isinstance(units, ClaimIndex)]
+
+    def _units_of_other_states(self) -> Iterator[Claimant]:
+        for units in self._readable_other_states():
+            yield from units
+
+    def _all_owners(self) -> list[Claimant]:
+        """Return the recorded and started units of all environments."""
+        return [*self._own_units.values(), *self._dead_run_units, *self._units_of_other_states()]
+
+    def _possible_owners(self, claims: Claims) -> list[Claimant]:
+        """Like `_all_owners`, but use the indexes to leave out most of the units that have none of `claims`."""
+        names = dict.fromkeys(unit.name for unit in self._own_index.candidates(claims))
+        owners = [self._own_units[name] for name in names if name in self._own_units]
+        owners += self._dead_run_units
+        for units in self._readable_other_states():
+            owners += units.candidates(claims)
+        return owners
 
     def _competing_declarations(self, source_commit: str, work: Work) -> ClaimIndex:
         """Return the declarations that may claim a unit's resources: those at the source commit and at HEAD.
@@ -520,13 +512,21 @@ class ClaimGuard:
         return self._competing_cache[key]
 
     def _list_competing_declarations(self, source_commit: str, work: Work) -> Iterator[Claimant]:
-        head = self._units.workspace.head or source_commit
+        head = self._loader.workspace.head or source_commit
         yield from self._declared_at(source_commit).values()
         if head == source_commit:
             return
         for unit in self._declared_at(head).values():
-            if work is Work.TEARDOWN or unit.environment != self._units.environment:
+            if work is Work.TEARDOWN or unit.environment != self._loader.environment:
                 yield unit
+
+    def _render_units(self, commit: str) -> Mapping[str, RenderedUnit]:
+        """Render all units of this environment, even if it is a preview. `_declared_at` omits those without claims."""
+        project = self._loader.workspace.partial_project_at(commit)
+        environment = project.environments.get(self._loader.environment)
+        if environment is None:
+            return {}
+        return project.render_adding(environment, Problems()).units
 
     def _declared_at(self, commit: str) -> Declarations:
         """Return the units with claims that a commit declares, or none if it cannot be read."""
@@ -539,7 +539,7 @@ class ClaimGuard:
 
     def _read_declarations(self, commit: str) -> Declarations:
         """Read a commit's declarations once for all guards of the workspace. Raises NylError."""
-        workspace = self._units.workspace
+        workspace = self._loader.workspace
         if commit not in workspace.declared_claims:
             project = workspace.project_at(commit)
             content = workspace.content(commit)

@@ -153,10 +153,11 @@ class PolicyCheck(Struct, frozen=True):
         reason = interruption_reason(argv[0], result, policy.timeout)  # None if the program ran to its end
         if reason is None and result.exit_code == 0:
             return PolicyOutcome.PASS, output.finish()
-        has_unit_deadline = policy_context.deadline == context.deadline
-        if result.timed_out and has_unit_deadline:
+        unit_deadline_is_first = policy_context.deadline == context.deadline
+        if result.timed_out and unit_deadline_is_first:
             reason = f"the unit's timeout expired while {argv[0]} ran"
-        if not reason and not output.text:
+        failed_silently = not reason and not output.text
+        if failed_silently:
             reason = f"{argv[0]} exited with code {result.exit_code}"
         return PolicyOutcome.FAIL, output.finish(reason or "")
 

@@ -94,10 +94,10 @@ class ModuleChecks:
             elif check is ErrorCheck.FAIL and failed is not None:
                 errors[name] = failed
 
-        def task_of(name: str, task_executor: "UnitExecutor") -> Callable[[], Failed | None]:
+        def validation_task(name: str, task_executor: "UnitExecutor") -> Callable[[], Failed | None]:
             return partial(_validate, task_executor, prepared, name)
 
-        results = yield from executor.in_parallel(task_of, to_validate)
+        results = yield from executor.in_parallel(validation_task, to_validate)
         return errors | {name: error for name, error in results.items() if error is not None}
 
     def _is_blocked_terraform(self, row: UnitReport) -> bool:
@@ -133,9 +133,10 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
         error = find_source_error(unit.driver, unit.resolved(prepared.name, spec), context)
 
     # This copy of the executor discards its warnings, which would repeat the plan's.
-    quiet = replace(executor, warnings=[])
+    quiet_executor = replace(executor, warnings=[])
     # `work` calls `find_error` in a checkout. Its result is ignored, because a missing secret, say, is not a typo.
-    quiet.work(unit, plan_checkouts(prepared.contents[name], prepared.inputs[name]), find_error, spec=spec)
+    checkouts = plan_checkouts(prepared.contents[name], prepared.inputs[name])
+    quiet_executor.work(unit, checkouts, find_error, spec=spec)
     return error
 
 

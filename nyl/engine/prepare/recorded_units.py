@@ -110,7 +110,7 @@ class RecordedUnits(Struct, dict=True):
     def source_paths(self, document: DesiredUnit, unit: CheckedUnit) -> dict[str, tuple[SourceTree, str]]:
         """Return the tree and path of each of a unit's source fields, by pointer. Raises NYL-SOURCE-MISSING."""
         inputs = declared_inputs(unit)
-        contents = self._unit_contents(document, inputs)
+        contents = self._contents_by_pointer(document, inputs)
         paths = {}
         for field in inputs.sources:
             content = contents[field.pointer]
@@ -138,13 +138,13 @@ class RecordedUnits(Struct, dict=True):
         unit = self._checked(document)
         # `afterwards` leaves out the inputs that only an execution needs.
         inputs = declared_inputs(unit).afterwards
-        contents = UnitContents(unit, inputs, self._unit_contents(document, inputs), document.inputs.sources)
-        files_by_unit = self._input_reader.read([contents])
+        sources = UnitContents(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
+        files_by_unit = self._input_reader.read([sources])
         has_producers = unit.rendered.depends_on or document.provenance
         if is_terraform(unit.rendered) and has_producers:
             sensitive_names = self._sensitive_output_names(document)
             unit = replace(unit, rendered=replace(unit.rendered, sensitive_reads=sensitive_names))
-        return RecordedUnit(document, unit, plan_checkouts(contents, files_by_unit[unit.name]))
+        return RecordedUnit(document, unit, plan_checkouts(sources, files_by_unit[unit.name]))
 
     def _sensitive_output_names(self, document: DesiredUnit) -> tuple[str, ...]:
         """Return the names of the sensitive outputs in the other Terraform states that a unit reads.
@@ -164,7 +164,7 @@ class RecordedUnits(Struct, dict=True):
                 names += self._edges[commit].sensitive_reads(self.environment, unit)
         return tuple(names)
 
-    def _unit_contents(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
+    def _contents_by_pointer(self, document: DesiredUnit, inputs: Inputs) -> dict[str, Content]:
         """Return the files of the source commit and of each source field, by pointer."""
         project_content = self._project_content(document)
         if inputs.needs_checkout:
@@ -244,7 +244,7 @@ class RecordedUnits(Struct, dict=True):
         declared = declared_inputs(unit)
         inputs = replace(declared, files=tuple(files for files in declared.files if files.source in pointers))
         with suppress(NylError):  # a glob without matches
-            found = self._input_reader.read([UnitContents(unit, inputs, contents, {})])[unit.name].record
+            found = self._input_reader.read([UnitContents(unit, inputs, contents, records={})])[unit.name].record
             return _has_same_files(document.inputs, found, pointers)
         return False
 
@@ -284,7 +284,7 @@ def as_checked(document: DesiredUnit, driver: Driver, workspace: Workspace) -> C
         spec_digest="",
     )
     rendered = rendered_unit(envelope, document.resolved_spec, kind)
-    return CheckedUnit(rendered, driver, (), frozenset(), frozenset())
+    return CheckedUnit(rendered, driver, references=(), needs=frozenset(), foreign=frozenset())
 
 
 def _is_in_source_commit(document: DesiredUnit, field: SourceField) -> bool:

@@ -125,9 +125,9 @@ class SettledStates:
         summary = parse_transition(self.reader.access.message(revision.commit)).summary
         entry = summary.get("attestation", {})
         # Other environments, and other projects with the same environment name, may share the ref.
-        has_own_name = revision.trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
-        is_announcement = has_own_name and "at" in entry  # a result that is stored in a file has its time there
-        if not is_announcement or entry.get("directory", "") != revision.paths.path:
+        is_this_environment = revision.trailers.get(ENVIRONMENT) in snapshots.environment_names(self.snapshot.record)
+        is_only_in_message = "at" in entry  # a result that is stored in a file has its time there
+        if not (is_this_environment and is_only_in_message and entry.get("directory", "") == revision.paths.path):
             return None
         reason = summary.get("requested", {}).get("reason", "")
         at = Instant.parse(entry["at"])
@@ -241,6 +241,32 @@ class SettledState:
         """The promotions that the environment had received when it settled, by the PromotionPath's name."""
         return self._states.promotions_at(self._desired)
 
+    @cached_property
+    def _lifetime(self) -> list[Revision]:
+        """The observed commits from the state's own to the last one before `_is_ended_by`, oldest first."""
+        lifetime = [self._observed]
+        for parent, revision in pairwise(self._states.observed.since(self._observed)):
+            if self._is_ended_by(parent, revision):
+                break
+            lifetime.append(revision)
+        return lifetime
+
+    def _is_ended_by(self, parent: Revision, revision: Revision) -> bool:
+        """Return whether an observed commit changes a receipt of this state, or adds a condition to any unit."""
+        reader = self._states.reader
+
+        def changes_receipt(unit: str) -> bool:
+            return receipt_subject(reader.observed(parent, unit)) != receipt_subject(reader.observed(revision, unit))
+
+        def has_condition(at: Revision, unit: str) -> bool:
+            observed = reader.observed(at, unit, containing=b"condition")
+            return observed is not None and observed.condition is not None
+
+        changed = reader.changed_units(parent, revision)
+        if any(changes_receipt(unit) for unit in self.record.ownership if unit in changed):
+            return True
+        return any(has_condition(revision, unit) and not has_condition(parent, unit) for unit in changed)
+
     @property
     def ended_at(self) -> Instant | None:
         """When a receipt changed, a condition was added, or drift was found that has not been cleared.
@@ -283,6 +309,16 @@ class SettledState:
             first = parent
         return first
 
+    def _drifted_since(self, revision: Revision) -> Instant | None:
+        """Return the time of the oldest drift that an observed commit has for any of the state's units."""
+        read = self._states.reader.read
+        kind = ObservationType.DRIFT.value
+        found = (
+            read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
+            for unit in self.record.ownership
+        )
+        return min((each.at for each in found if each and each.status == DRIFTED), default=None)
+
     def soaked_until(self, now: Instant) -> Instant:
         """Return the time up to which the state is known to have run unchanged: its end, or else `now`.
 
@@ -290,9 +326,10 @@ class SettledState:
         """
         lease = self._states.snapshot.lease
         runs = self._states.snapshot.runs
-        recorded = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
+        already_recorded = recorded_runs(lease, {run: ref.commit for run, ref in runs.items()})
         without_effects = {run for run in dead_runs(lease, runs, now) if not needs_import(runs[run])}
-        starts = [runs[run].record.started_at for run in runs.keys() - recorded - without_effects]
+        may_have_changed_units = runs.keys() - already_recorded - without_effects
+        starts = [runs[run].record.started_at for run in may_have_changed_units]
         return min([self.ended_at or now, *starts])
 
     def desired(self, unit: str) -> DesiredUnit | None:
@@ -338,6 +375,16 @@ class SettledState:
         results[ENVIRONMENT_SCOPE] = self._environment_results()
         return {scope: by_name for scope, by_name in results.items() if by_name}
 
+    def _environment_results(self) -> dict[str, Attestation]:
+        # Adding a unit does not end a state, so a newer state can replace the file while this one lasts.
+        results: dict[str, Attestation] = {}
+        for revision in self._lifetime:
+            stored = self._states.reader.read(
+                codec.ATTESTATIONS, revision, revision.paths.attestations(ENVIRONMENT_SCOPE)
+            )
+            results.update(results_for(stored, Subject(receipts=self.settled.receipts)))
+        return results
+
     @cached_property
     def attestations(self) -> Mapping[str, tuple[AttestationReport, ...]]:
         """The status of every declared or recorded name, by scope. It includes later announced failures."""
@@ -354,52 +401,6 @@ class SettledState:
             names = dict.fromkeys((*self.declared.get(scope, ()), *results))
             reports[scope] = document_reports(names, replace(stored, results=results))
         return reports
-
-    def _drifted_since(self, revision: Revision) -> Instant | None:
-        """Return the time of the oldest drift that an observed commit has for any of the state's units."""
-        read = self._states.reader.read
-        kind = ObservationType.DRIFT.value
-        found = (
-            read(codec.OBSERVATION, revision, revision.paths.observation(unit, kind), containing=DRIFTED.encode())
-            for unit in self.record.ownership
-        )
-        return min((each.at for each in found if each and each.status == DRIFTED), default=None)
-
-    def _environment_results(self) -> dict[str, Attestation]:
-        # Adding a unit does not end a state, so a newer state can replace the file while this one lasts.
-        results: dict[str, Attestation] = {}
-        for revision in self._lifetime:
-            stored = self._states.reader.read(
-                codec.ATTESTATIONS, revision, revision.paths.attestations(ENVIRONMENT_SCOPE)
-            )
-            results.update(results_for(stored, Subject(receipts=self.settled.receipts)))
-        return results
-
-    @cached_property
-    def _lifetime(self) -> list[Revision]:
-        """The observed commits from the state's own to the last one before `_is_ended_by`, oldest first."""
-        lifetime = [self._observed]
-        for parent, revision in pairwise(self._states.observed.since(self._observed)):
-            if self._is_ended_by(parent, revision):
-                break
-            lifetime.append(revision)
-        return lifetime
-
-    def _is_ended_by(self, parent: Revision, revision: Revision) -> bool:
-        """Return whether an observed commit changes a receipt of this state, or adds a condition to any unit."""
-        reader = self._states.reader
-
-        def changes_receipt(unit: str) -> bool:
-            return receipt_subject(reader.observed(parent, unit)) != receipt_subject(reader.observed(revision, unit))
-
-        def has_condition(at: Revision, unit: str) -> bool:
-            observed = reader.observed(at, unit, containing=b"condition")
-            return observed is not None and observed.condition is not None
-
-        changed = reader.changed_units(parent, revision)
-        if any(changes_receipt(unit) for unit in self.record.ownership if unit in changed):
-            return True
-        return any(has_condition(revision, unit) and not has_condition(parent, unit) for unit in changed)
 
 
 def _declared(record: EnvironmentRecord | None, units: Mapping[str, DesiredUnit]) -> dict[str, tuple[str, ...]]:

@@ -45,7 +45,7 @@ _NEUTRAL_COMMON = frozenset(
     }
 )
 _NEUTRAL_UNLESS_REDEFINED = ("attestations", "forwardOnly")
-_RELEASES_WITHOUT_FOLLOWED_RUNS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
+_VERSIONS_WITHOUT_OUTPUT_TRACKING = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 
 
 def execution_key(driver: Driver, resolved_spec: Mapping[str, Any], inputs: InputRecord) -> str:
@@ -196,7 +196,7 @@ def outputs_run(receipt: Receipt) -> str:
 def _missed_change(reader: Receipt, producer: Receipt) -> bool:
     """Return whether the producer's outputs may have changed after the reader's last execution started."""
     # These versions did not record whether an output changed. Assume that none did, so that an upgrade reruns nothing.
-    if producer.nyl_version in _RELEASES_WITHOUT_FOLLOWED_RUNS:
+    if producer.nyl_version in _VERSIONS_WITHOUT_OUTPUT_TRACKING:
         return False
     changed_at = producer.outputs_changed_at or producer.finished_at
     return changed_at.ns > reader.started_at.ns
@@ -281,7 +281,7 @@ def changed_inputs(
         return None
     if receipt.execution_key != recorded.execution_key:
         return None
-    if promoted is None:
+    if promoted is None:  # `spec` is resolved
         old_spec, new_spec = recorded.resolved_spec, spec
         other = _other_differences(driver, spec, inputs, recorded, receipt)
     else:

@@ -55,13 +55,12 @@ class RemoteReleases:
         locked = group.source
         if locked.repository is None or locked.commit is None:
             return None
-        key = (locked.repository.url, locked.commit)
-        if key not in self._sources:
-            url = without_credentials(key[0])
-            self._session.announce(f"reading {url} at {locked.commit} for ApplicationGroup {group.name}")
-            tree = self._session.git_trees.tree(*key, f"ApplicationGroup {group.name}")
-            self._sources[key] = RemoteSource(tree, *key, repository_project(tree))
-        return self._sources[key]
+        url, commit = locked.repository.url, locked.commit
+        if (url, commit) not in self._sources:
+            self._session.announce(f"reading {without_credentials(url)} at {commit} for ApplicationGroup {group.name}")
+            tree = self._session.git_trees.tree(url, commit, f"ApplicationGroup {group.name}")
+            self._sources[url, commit] = RemoteSource(tree, url, commit, repository_project(tree))
+        return self._sources[url, commit]
 
     def documents(self, group: ApplicationGroup) -> dict[str, ReleaseDocument]:
         """Return a remote group's Releases by file. Raises all their errors together."""

@@ -58,12 +58,12 @@ def walk(
     """
     is_tip = True
     for page in _pages(access, tip, expected):
-        needs_files = files
+        must_fetch_page = files
         for entry in page:
             # Many callers read only the first commit, whose files were fetched with the ref.
-            if needs_files and not is_tip:
+            if must_fetch_page and not is_tip:
                 fetch_trees(access.repository, [each.commit for each in page])
-                needs_files = False
+                must_fetch_page = False
             record = parse_transition(entry.message, with_summary=summaries)
             yield TransitionCommit(entry.commit, Instant(int(entry.seconds) * 1_000_000_000), entry.author, record)
             is_tip = False
