@@ -27,17 +27,22 @@ _PRINTABLE_LINES = b"\n" + bytes(range(0x20, 0x7F))
 _WORD = re.compile(r" *(?:`[^`]*`|[^ ])+")
 _NAMED = {"\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
+_width: ContextVar[int | None] = ContextVar("width", default=None)
+_color: ContextVar[bool] = ContextVar("color", default=False)
+
 
 def one_line(text: str) -> str:
     """Replace newlines and other control characters with escapes such as `\\x1b`."""
-    if text.isascii() and text.isprintable() and "##" not in text:
+    needs_no_escapes = text.isascii() and text.isprintable() and "##" not in text
+    if needs_no_escapes:
         return text
     return _UNSAFE.sub(_escape, text)
 
 
 def lines(text: str) -> list[str]:
     """Split text into escaped lines, replacing tabs with spaces."""
-    if text.isascii() and "##" not in text and not text.encode().translate(None, _PRINTABLE_LINES):
+    needs_no_escapes = text.isascii() and "##" not in text and not text.encode().translate(None, _PRINTABLE_LINES)
+    if needs_no_escapes:
         return text.splitlines()
     return [one_line(line.replace("\t", " ")) for line in text.splitlines()]
 
@@ -54,13 +59,13 @@ def formatting_for(stream: TextIO | None, environ: Mapping[str, str]) -> Iterato
         yield
         return
     columns = environ.get("COLUMNS", "")
-    width = _width.set((int(columns) if columns.isdecimal() else 0) or _columns(stream) or 80)
-    color = _color.set(not environ.get("NO_COLOR") and environ.get("TERM", "") not in ("", "dumb"))
+    width_token = _width.set((int(columns) if columns.isdecimal() else 0) or _columns(stream) or 80)
+    color_token = _color.set(not environ.get("NO_COLOR") and environ.get("TERM", "") not in ("", "dumb"))
     try:
         yield
     finally:
-        _width.reset(width)
-        _color.reset(color)
+        _width.reset(width_token)
+        _color.reset(color_token)
 
 
 def terminal_width() -> int | None:
@@ -139,17 +144,11 @@ def _escape(match: re.Match[str]) -> str:
     return f"\\x{ord(char):02x}" if ord(char) < 0x100 else f"\\u{ord(char):04x}"
 
 
-_width: ContextVar[int | None] = ContextVar("width", default=None)
-
-
 def _columns(stream: TextIO) -> int:
     try:
         return os.get_terminal_size(stream.fileno()).columns
     except OSError:
         return 0
-
-
-_color: ContextVar[bool] = ContextVar("color", default=False)
 
 
 def _qualified_subject(diagnostic: Diagnostic) -> str | None:

@@ -51,24 +51,26 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
         message = f"Unit {name} of {environment} is {with_article(document.unit.kind)}, which has no state lock."
         fix = Sentence("to remove the environment's lease, use ", command("lease break", environment))
         raise NylError(Code.EXEC_REFUSED, message, fix, environment=environment, unit=name)
-    units = RecordedUnits(workspace, environment, store.access.repository)
-    recorded = units.read((document,))[name]
-    if isinstance(recorded, NylError):
-        raise recorded
+    recorded_units = RecordedUnits(workspace, environment, store.access.repository)
+    loaded = recorded_units.read((document,))[name]
+    if isinstance(loaded, NylError):
+        raise loaded
     # nyl 0.1.0 accepted empty secrets, so allow them for a unit that it may have deployed.
     allows_empty_secrets = predates_empty_secret_check(document, snapshot.observed.get(name))
     receipt = ReceiptFacts(allows_empty_secrets=allows_empty_secrets)
 
-    def unlock(context: "UnitContext") -> ToolOutcome:
+    def unlock_in_checkout(context: "UnitContext") -> ToolOutcome:
         def show(text: str) -> None:
             for line in text.splitlines():
                 context.sink(line)
 
         progress = partial(workspace.progress, environment)
-        return run_unit_tool(recorded, receipt, unlock_arguments(lock_id), context, show, progress)
+        return run_unit_tool(loaded, receipt, unlock_arguments(lock_id), context, show, progress)
 
-    with open_executor(Invocation.unrendered(workspace), units) as executor:
-        outcome = executor.work(recorded.unit, recorded.place, unlock, recorded=receipt, operation=UnitOperation.NATIVE)
+    with open_executor(Invocation.unrendered(workspace), recorded_units) as executor:
+        outcome = executor.work(
+            loaded.unit, loaded.place, unlock_in_checkout, recorded=receipt, operation=UnitOperation.NATIVE
+        )
     if isinstance(outcome, Failed):
         outcome = ToolOutcome(problem=outcome.message)
     if outcome.problem:

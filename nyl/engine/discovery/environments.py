@@ -79,7 +79,8 @@ def _with_chosen_environment(
     # `-e main live/prod` renames `prod` to `main`. But `dev` and `prod` are both well-known names, and therefore two
     # environments, so `-e dev live/prod` keeps `prod`.
     are_both_well_known = well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search)
-    keeps_inferred = chosen in inferred or are_both_well_known
+    is_chosen_already_inferred = chosen in inferred
+    keeps_inferred = is_chosen_already_inferred or are_both_well_known
 
     def with_chosen(deployment: RootDeployment) -> RootDeployment:
         if deployment.environment is not None and keeps_inferred:

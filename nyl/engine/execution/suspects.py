@@ -84,7 +84,7 @@ def _has_failed(row: UnitReport, ledger: Ledger) -> bool:
 
 
 def _has_change(
-    prepared: PreparedEnvironment, ledger: Ledger, reports: Mapping[str, UnitReport], held: str, name: str
+    prepared: PreparedEnvironment, ledger: Ledger, reports: Mapping[str, UnitReport], candidate: str, name: str
 ) -> bool:
     """Return whether the unit `name` has a change that the run deploys even if the unit `held` gets a hold."""
     row = reports[name]
@@ -95,7 +95,7 @@ def _has_change(
         return _has_own_change(prepared, ledger, name)
     # A unit that succeeded later than `held` counts as changed, whether this run or an earlier run of the same rollback
     # deployed it.
-    return _finished_at(ledger, name) > _finished_at(ledger, held)
+    return _finished_at(ledger, name) > _finished_at(ledger, candidate)
 
 
 def _finished_at(ledger: Ledger, unit: str) -> int:

@@ -140,7 +140,7 @@ def _commit_if_spared(
     driver = kinds.driver_of(document.unit)
     # A rollback to an ancestor spares only a unit with `forwardOnly`, such as a migration. The first argument is the
     # declared spec, which a leaving unit does not have.
-    is_forward_only = forward_only_commit({}, document, observed, driver) is not None
+    is_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
     if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
         return declared_at
     return None
@@ -307,7 +307,9 @@ class RemovalEvidence:
         has_inherited_retain = partial(self._history.inherited, unit)
         # Retain wins, unless a commit that inherited it has changed it to Teardown. None means that the policy depends
         # on a declaration that cannot be rendered.
-        policy = decide_policy(newest_policies, [(document.source_commit, recorded_policy)], has_inherited_retain)
+        policy = decide_policy(
+            newest=newest_policies, recorded=[(document.source_commit, recorded_policy)], inherited=has_inherited_retain
+        )
         if self._is_retained_under_former_name(document):
             return DeletionPolicy.RETAIN
         if policy is not None:
@@ -347,10 +349,12 @@ class RemovalEvidence:
             # The search follows renames, so it also finds `db` itself, or another unit that was renamed from `old`. A
             # commit that still declares `db` has not reverted the rename.
             has_other_name = declaration.name != name
-            if has_other_name and self._history.selected(document.unit, commit) is not None:
+            is_still_renamed = has_other_name and self._history.selected(document.unit, commit) is not None
+            if is_still_renamed:
                 continue
             # If A already declared the name next to `db`, no revert has restored it.
-            if self._was_declared(document, name) or self._was_declared(document, declaration.name):
+            is_separate_unit = self._was_declared(document, name) or self._was_declared(document, declaration.name)
+            if is_separate_unit:
                 continue
             # A Retain from before the rename may have been removed on purpose since.
             precedes_rename = self._history.merge_base(document.source_commit, commit) == commit

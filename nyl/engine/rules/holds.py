@@ -210,8 +210,8 @@ def stored_command(kind: str, arguments: tuple[str, ...]) -> tuple[str, ...]:
 def describe_repair(repair: Repair) -> str:
     """Describe a repair, such as `repaired with nyl exec by <user> at <time>: state rm x`."""
     reason = f" ({repair.reason})" if repair.reason else ""
-    command = shlex.join(repair.command)
-    shown = command if len(command) <= _MAX_COMMAND_LENGTH else f"{command[:_MAX_COMMAND_LENGTH]}…"
+    line = shlex.join(repair.command)
+    shown = line if len(line) <= _MAX_COMMAND_LENGTH else f"{line[:_MAX_COMMAND_LENGTH]}…"
     return f"repaired with nyl exec by {repair.by} at {repair.at.iso_seconds()}: {shown}{reason}"
 
 

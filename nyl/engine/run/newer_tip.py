@@ -212,14 +212,14 @@ class NewerTip:
     def _check_for_reverts(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
         """Stop the job if a later commit reverts its work, even if that commit is otherwise invalid."""
         history = BranchHistory(self._invocation.workspace, self._source, self.commit, self._input_files(changed))
-        undeployed_of = cache(partial(self._undeployed_commits, history))
+        earlier_commits_of = cache(partial(self._commits_back_to_deployed, history))
         for index, commit in enumerate(history.later):
             declared = self._declarations_at(commit)
             between = history.later[:index]
             comparisons = {}
             for name in changed:
                 if declared.kinds.get(name) == self._own.prepared.kinds[name]:
-                    comparison = self._compare_declared_unit(name, commit, undeployed_of, between)
+                    comparison = self._compare_declared_unit(name, commit, earlier_commits_of, between)
                 else:
                     comparison = self._compare_missing_unit(name, commit)
                 if comparison is not None:
@@ -304,12 +304,12 @@ class NewerTip:
         return {path for version in versions for _, path in version.files}
 
     def _compare_declared_unit(
-        self, name: str, commit: str, undeployed_of: Callable[[str], list[str]], between: list[str]
+        self, name: str, commit: str, earlier_commits_of: Callable[[str], list[str]], between: list[str]
     ) -> Execution | None:
         """Compare a changed unit with its version at a later commit. Return None if that version is the same.
 
-        `undeployed_of` is `_undeployed_commits`, which may need a fetch. `between` lists the commits after the source
-        commit and before `commit`.
+        `earlier_commits_of` is `_commits_back_to_deployed`, which may need a fetch. `between` lists the commits
+        after the source commit and before `commit`.
         """
         source = self._versions.version(name, self._source)
         later = self._versions.version(name, commit)
@@ -319,11 +319,11 @@ class NewerTip:
             return None
 
         # The unit differs at `commit`. Look for a revert in four ways.
-        undeployed = undeployed_of(name)
+        earlier = earlier_commits_of(name)
         # 1. The digest equals that of an earlier commit. This covers fingerprints, whose input files are unknown.
-        if has_other_digest and any(self._fingerprinted_digest(each, name) == digest for each in undeployed):
+        if has_other_digest and any(self._fingerprinted_digest(each, name) == digest for each in earlier):
             return _complete_revert(self._own.prepared.kinds[name])
-        earlier_versions = self._earlier_versions(name, undeployed)
+        earlier_versions = self._earlier_versions(name, earlier)
         # 2. A file or field is back at its deployed version, which may be from another branch, such as a hotfix.
         comparison = self._compare_with_receipt(name, self._valid_inputs_at(commit))
         if comparison.reverted:
@@ -332,7 +332,7 @@ class NewerTip:
         reverted = reverted_changes(earlier_versions, source, later)
         if not reverted:
             # 4. Single lines are restored, while other edits to the same file or field remain.
-            reverted = self._reverted_lines(name, undeployed, between, commit)
+            reverted = self._reverted_lines(name, earlier, between, commit)
         return replace(comparison, reverted=reverted)
 
     def _compare_missing_unit(self, name: str, commit: str) -> Execution | None:
@@ -352,7 +352,7 @@ class NewerTip:
         # The file still exists. In an invalid commit, an error in it may hide the unit, which is no revert.
         return self._valid_inputs_at(commit) is not None
 
-    def _undeployed_commits(self, history: BranchHistory, name: str) -> list[str]:
+    def _commits_back_to_deployed(self, history: BranchHistory, name: str) -> list[str]:
         """Return the commits before the source commit, back to the first that has a unit's deployed version.
 
         The search ends there, because going back to a still older version is a new change and not a revert.
@@ -381,32 +381,32 @@ class NewerTip:
             versions.append(UnitVersion())
         return versions
 
-    def _reverted_lines(self, name: str, undeployed: list[str], between: list[str], commit: str) -> tuple[str, ...]:
+    def _reverted_lines(self, name: str, earlier: list[str], between: list[str], commit: str) -> tuple[str, ...]:
         """Return the files and fields in which a commit undoes the lines of an undeployed commit.
 
         Suppose that the branch has the commits A to E. A is deployed, C is the source commit, and `commit` is E. This
         checks whether the edit from D to E undoes the edit from A to B, or the one from B to C. Commits that do not
         show the unit's inputs are skipped.
         """
-        shows_inputs = partial(self._shows_inputs, name)
-        version = partial(self._possible_inputs, name)
-        preceding_commit = next(filter(shows_inputs, reversed(between)), self._source)
-        if not shows_inputs(commit) or not self._may_change(name, preceding_commit, commit):
+        has_known_inputs = partial(self._has_known_inputs, name)
+        version_at = partial(self._version_with_possible_inputs, name)
+        preceding_commit = next(filter(has_known_inputs, reversed(between)), self._source)
+        if not has_known_inputs(commit) or not self._may_change(name, preceding_commit, commit):
             return ()
-        oldest_first = [*filter(shows_inputs, reversed(undeployed)), self._source]
+        oldest_first = [*filter(has_known_inputs, reversed(earlier)), self._source]
         undeployed_edits = []
         for before, after in pairwise(oldest_first):
             if self._may_change(name, before, after):
-                undeployed_edits.append((version(before), version(after)))
+                undeployed_edits.append((version_at(before), version_at(after)))
         changes = Changes(
-            deployed=version(oldest_first[0]),
-            source=version(self._source),
+            deployed=version_at(oldest_first[0]),
+            source=version_at(self._source),
             pending=undeployed_edits,
-            later=(version(preceding_commit), version(commit)),
+            later=(version_at(preceding_commit), version_at(commit)),
         )
         return reverted_lines(changes, cache(self._content))
 
-    def _shows_inputs(self, name: str, commit: str) -> bool:
+    def _has_known_inputs(self, name: str, commit: str) -> bool:
         """Return whether a commit shows a unit's inputs. A fingerprint can only run in a valid commit."""
         if self._has_fingerprint(name):
             return self._fingerprinted_digest(commit, name) is not None
@@ -419,7 +419,7 @@ class NewerTip:
         # Otherwise the revert of any file, such as a README, would stop the job.
         return self._fingerprinted_digest(before, name) != self._fingerprinted_digest(after, name)
 
-    def _possible_inputs(self, name: str, commit: str) -> UnitVersion:
+    def _version_with_possible_inputs(self, name: str, commit: str) -> UnitVersion:
         """Return a unit's version at a commit. Any file may be an input of a unit with a fingerprint."""
         declared = self._versions.version(name, commit)
         if not self._has_fingerprint(name):

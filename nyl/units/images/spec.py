@@ -20,7 +20,7 @@ BUILDX = "buildx"
 _HOST = r"(localhost|[a-z0-9][a-z0-9-]*(\.[a-z0-9-]+)+|[a-z0-9][a-z0-9.-]*(?=:))(:[0-9]+)?"
 _END = r"(?![\s\S])"
 """Matches only at the very end. In Python, `$` also matches before a trailing newline."""
-_PART = r"[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*"
+_PATH_COMPONENT = r"[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*"
 _TAG = r"(?!nyl-[0-9a-f]{16}$)[A-Za-z0-9_][A-Za-z0-9._-]{0,127}"
 _STRINGS: Mapping[str, Any] = {"type": "array", "items": {"type": "string", "minLength": 1}, "uniqueItems": True}
 _SECRET: Mapping[str, Any] = {"type": "string", "minLength": 1}
@@ -54,7 +54,7 @@ SCHEMA: Mapping[str, Any] = {
         },
         "repository": {
             "type": "string",
-            "pattern": f"^{_HOST}(/{_PART})+{_END}",
+            "pattern": f"^{_HOST}(/{_PATH_COMPONENT})+{_END}",
             "maxLength": 255,
             "x-reason": "must be a lowercase image name with a registry and without a tag, such as "
             "registry.example.com/web",
@@ -150,7 +150,7 @@ SCHEMA: Mapping[str, Any] = {
     },
 }
 CONTEXT = "/context"
-_CONTEXTS = "/contexts"
+_CONTEXTS_POINTER = "/contexts"
 IGNORE_FILES = (".containerignore", ".dockerignore")
 
 
@@ -240,7 +240,7 @@ def image_spec(spec: Mapping[str, Any]) -> ImageSpec:
     return ImageSpec(
         context=source_field(CONTEXT, spec["context"]),
         contexts={
-            name: source_field(join(_CONTEXTS, name), source)
+            name: source_field(join(_CONTEXTS_POINTER, name), source)
             for name, source in sorted(spec.get("contexts", {}).items())
         },
         dockerfile=posixpath.normpath(spec.get("dockerfile", "Dockerfile")),

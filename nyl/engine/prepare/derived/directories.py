@@ -102,18 +102,19 @@ class DirectoryEdges:
                 continue
             [owner] = owners
             producers.append(owner)
-            if owner.environment is not None:
+            is_in_other_environment = owner.environment is not None
+            if is_in_other_environment:
                 protected_directories.add(directory)
 
         # The warning for an unknown directory advises listing its unit in `dependsOn`. Every entry that no other link
         # explains is therefore treated as such a producer.
-        if unknown_links := [link for link in links if link.target is None]:
-            unmatched_entries = [address for address in listed if address not in producers]
+        unknown_links = [link for link in links if link.target is None]
+        unmatched_entries = [address for address in listed if address not in producers]
+        if unknown_links and unmatched_entries:
             producers += unmatched_entries
-            if not unmatched_entries:
-                cause = "nyl cannot determine its directory"
-                for link in unknown_links:
-                    warnings.append(unlinked_warning(environment, unit.name, link, cause, _WRITE_ENTRY))
+        else:
+            cause = "nyl cannot determine its directory"
+            warnings += (unlinked_warning(environment, unit.name, link, cause, _WRITE_ENTRY) for link in unknown_links)
         return _with_entries(unit, listed, producers, protected_directories), warnings
 
     def _obstacle(
