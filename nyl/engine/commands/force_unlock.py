@@ -68,6 +68,7 @@ def force_unlock(workspace: Workspace, environment: str, unit: str, lock_id: str
         return run_unit_tool(loaded, receipt, unlock_arguments(lock_id), context, show, progress)
 
     with open_executor(Invocation.unrendered(workspace), recorded_units) as executor:
+        # `work` checks out the unit's files, and calls the function there.
         outcome = executor.work(
             loaded.unit, loaded.place, unlock_in_checkout, recorded=receipt, operation=UnitOperation.NATIVE
         )

@@ -112,7 +112,7 @@ def _base_of(remote: SourceRemote, environment: Environment, default: str, pushe
     branches. A pushed one is preferred, then the default branch, then the others. If none of them is pushed or exists
     on the remote, the base is the default branch.
 
-    There is no base if the push creates that branch, or includes a tag that the environment deploys.
+    There is no base if the push creates the selected branch, or includes a tag that the environment deploys.
     """
     default = _full_ref(default)
     patterns = _deployed_ref_patterns(environment)
@@ -177,6 +177,7 @@ def _plan_against(open_workspace: _OpenWorkspace, commit: str, base: _Base | Non
     behind = _behind_warning(f"Planned commit {commit[:12]} without merging {base.name}: the merge has errors.", base)
     merge_errors = [each for each in merged.report.all_diagnostics if each.severity is Severity.ERROR]
     unmerged = _plan_commit(workspace, commit, selection, removed_since=merge_base, warnings=[*merge_errors, behind])
+    # If that plans no additional environment, the merge is not the cause of the errors, so keep the plan of the merge.
     planned_only_without_merge = _planned_environments(unmerged) - _planned_environments(merged)
     return unmerged if planned_only_without_merge else merged
 

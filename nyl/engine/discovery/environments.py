@@ -76,8 +76,8 @@ def _with_chosen_environment(
     inferred_in_search = {each.environment for each in deployments if is_searched(each.directory)} - {None}
     if len(inferred_in_search) > 1:
         return deployments
-    # `-e main live/prod` renames `prod` to `main`. But `dev` and `prod` are both well-known names, and therefore two
-    # environments, so `-e dev live/prod` keeps `prod`.
+    # `-e main live/prod` renames `prod` to `main`, unless the repository has an inferred `main` too. `-e dev live/prod`
+    # keeps `prod`, because `dev` and `prod` are both well-known names, and therefore two environments.
     are_both_well_known = well_known_names(chosen) and any(well_known_names(str(name)) for name in inferred_in_search)
     is_chosen_already_inferred = chosen in inferred
     keeps_inferred = is_chosen_already_inferred or are_both_well_known

@@ -30,7 +30,7 @@ def is_suspect(
     2. No other unit is failing, has a `stopped` plan that awaits approval, or has a change.
     3. A unit that depends on it is failing, such as a smoke test, and no other unit's change explains that failure.
 
-    `needs` maps each unit to its producers. `has_change` returns whether a unit has a change to deploy.
+    `needs` maps each unit to its producers. `has_change` returns whether the rollback changes a unit, or already has.
     """
     others = (name for name in needs if name != unit)
     has_other_work = any(name in failing or name in stopped or has_change(name) for name in others)
@@ -86,15 +86,18 @@ def _has_failed(row: UnitReport, ledger: Ledger) -> bool:
 def _has_change(
     prepared: PreparedEnvironment, ledger: Ledger, reports: Mapping[str, UnitReport], candidate: str, name: str
 ) -> bool:
-    """Return whether the unit `name` has a change that the run deploys even if the unit `held` gets a hold."""
+    """Return whether the unit `name` has a change that is deployed, or will be even if `candidate` is held.
+
+    `candidate` is the unit that may be a suspect.
+    """
     row = reports[name]
     if _has_stopped_plan(row):
         return False
     is_waiting = row.verdict in (Result.BLOCKED, Result.AWAITING_APPROVAL)
     if is_waiting:
         return _has_own_change(prepared, ledger, name)
-    # A unit that succeeded later than `held` counts as changed, whether this run or an earlier run of the same rollback
-    # deployed it.
+    # A unit that succeeded later than `candidate` counts as changed, whether this run or an earlier run of the same
+    # rollback deployed it.
     return _finished_at(ledger, name) > _finished_at(ledger, candidate)
 
 

@@ -67,7 +67,11 @@ def mirror_push_error(refs: Sequence[PushedRef]) -> NylError | None:
 
 
 def may_store_state_at(environment: StateRefs, url: str) -> bool:
-    """Return whether a push to `url` may reach an environment's state. Default refs are protected either way."""
+    """Return whether a push to `url` may reach an environment's state.
+
+    If not, the hook leaves this environment out of its call to `state_push_error`. That function still rejects a ref
+    with a default name, such as `refs/heads/nyl/dev/desired`.
+    """
     state_repository = environment.location.repository
     # A state in the project's repository is protected in a push to any URL.
     if state_repository is None:

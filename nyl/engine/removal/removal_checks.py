@@ -16,6 +16,9 @@ Besides the source commit, three commits matter:
     deployed commit   the source commit of the environment's last reconcile
     recorded commit   `document.source_commit`, from which one unit was last changed
     checkout          HEAD, which can be newer than the source commit, as in a rollback
+
+A commit has *inherited* a Retain if it descends from the commit with that Retain, or if their merge base has Retain
+too. Only such a commit can remove the Retain. An old branch that never had it cannot.
 """
 
 import posixpath
@@ -70,7 +73,8 @@ def check_removals(
     """Give each leaving unit in the ledger the deletion policy of its newest declaration.
 
     `forks` compares the source commit with the deployed ones. If it is given, this also spares units, and returns the
-    warnings about them. Raises the errors of `deletion_policies`.
+    warnings about them. `ledger.rolled_back` receives the units that leave only because of a rollback, and that the
+    checkout still declares. Raises the errors of `deletion_policies`.
     """
     leaving = _leaving_units(prepared, ledger, forks)
     if not leaving:
@@ -91,7 +95,6 @@ def check_removals(
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, last_declared_at))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
-    # The checkout still declares the units that leave only because of a rollback.
     ledger.rolled_back = _declared_in_checkout(workspace, prepared, leaving.values())
     return tuple(warnings)
 
@@ -138,8 +141,8 @@ def _commit_if_spared(
     declared_at = _last_declaring_commit(ledger, document)
     observed = ledger.observed_of(document.unit.name)
     driver = kinds.driver_of(document.unit)
-    # A rollback to an ancestor spares only a unit with `forwardOnly`, such as a migration. The first argument is the
-    # declared spec, which a leaving unit does not have.
+    # A rollback to an ancestor spares only a unit with `forwardOnly`, such as a migration. A leaving unit has no
+    # declared spec, so only its recorded one counts.
     is_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
     if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
         return declared_at
@@ -268,9 +271,12 @@ class RemovalEvidence:
       the only entry.
     * `removals` is `[(A, B)]`.
 
-    A missing declaration is no evidence if nyl merely cannot read it, so most methods look for an `Unreadable` file:
+    A missing declaration is no evidence if nyl merely cannot read it. `_find_unreadable` and the generators below it
+    therefore yield each `Unreadable` file that may hide the unit, and `policy` raises an error for the first:
 
-    * An *encoded* file is encrypted, or stored through a Git filter.
+    * An *encoded* file is encrypted, or stored through a Git filter. `CommitFiles.encoded_since` yields those that
+      changed enough since a commit to hold the declaration. `filtered_declarations` yields those whose decoded text
+      mentions it.
     * A *link* is a symlink or a submodule.
     * An invalid file may be skipped when nyl reads the project.
 
@@ -453,7 +459,7 @@ class RemovalEvidence:
             yield from self._files.encoded_since(before, unit.kind, last.name)
 
         # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
-        namesakes = self._files.namesakes(last.file)
+        namesakes = self._files.namesakes(last.file)  # the encoded files with that name, in any directory
         if not namesakes:
             return
         if self._deployed is None or not self._history.has_commit(self._deployed):
@@ -596,8 +602,9 @@ def check_decommission(
     --source. The branch's tip and the deployed commit can count too, so that an outdated checkout or an unmerged branch
     cannot remove Retain.
 
-    Each unit's deletion policy is stored in `kinds.policies`. `ledger.look_alikes` receives the scripts that share
-    their resources with a unit that remains.
+    The results are stored in the arguments. `kinds.policies` receives each unit's deletion policy, which overrides the
+    recorded one. `ledger.look_alikes` receives the scripts to skip because they have a surviving *twin*: a unit that
+    manages the same resources, and that the command does not tear down.
     """
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
@@ -623,9 +630,9 @@ def check_decommission(
 
 
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which an exclusion in a unit's Terragrunt files stops `nyl teardown`.
+    """Return the commits in which `nyl teardown` reads a unit's Terragrunt files. An exclusion there stops it.
 
-    That is normally the commit that a reconcile would use, or its branch's tip.
+    The result is normally the commit that a reconcile would use, or its branch's tip.
     """
     remote = SourceRemote(workspace)
     source = _selected_source(workspace, environment, ledger, None)

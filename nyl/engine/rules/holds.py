@@ -1,7 +1,8 @@
 """Apply and lift holds, and record the repair of a held unit with `nyl exec`.
 
 Suppose that a person holds `db`, and a commit then changes it. `apply_hold` stores the unit's lifecycle state in
-`hold.before`, and `with_pending` records the waiting change in `hold.pending`. `nyl resume` calls `lift_hold`.
+`hold.before`, and `with_pending` records the waiting change in `hold.pending`. `nyl resume` calls `lift_hold`. A
+unit's *document* is its desired state, a `DesiredUnit`.
 
 A unit can also be held before its first run or after its removal, so that no run creates it. Its document then has no
 incarnation, which means that its `uid` is None.
@@ -140,7 +141,8 @@ def with_pending(document: DesiredUnit, wanted: HeldDeclaration) -> DesiredUnit:
 def held_detail(document: DesiredUnit | None, observed: ObservedUnit | None, obstacle: str = "") -> str:
     """Describe a held unit's condition, pending teardown, pending change and repair, in that order.
 
-    Falls back to `obstacle`, the reason that the unit cannot be resolved.
+    An example is "a teardown is pending; a change is pending at <commit>". If the unit has none of the four, return
+    `obstacle`, the caller's explanation of why the unit cannot run.
     """
     pending = document.hold.pending if document and document.hold else None
     condition = observed.condition if observed else None

@@ -9,8 +9,12 @@ NYL-SOURCE-SUPERSEDED before any unit starts:
    another way would be deployed in its first, rejected form.
 3. `_check_approvals` stops it if the tip adds or tightens the `approval` of a unit that it may run.
 
-The first two compare each unit with a later commit, and store the result in an `Execution`. From these comparisons,
-`undone_work` in `engine/rules/ancestry.py` lists the work that the later commit undoes.
+The first two compare each unit with a later commit. Each *comparison* is stored in an `Execution`, which
+`undone_work` in `engine/rules/ancestry.py` reports in three cases:
+
+* The later commit no longer declares the unit.
+* `reverted` lists a file or field that the later commit has changed back.
+* The unit is as deployed in the later commit (`unchanged_at_tip`), but not in the source commit.
 
 If no newer commit undoes its work, the job continues, so that a busy branch still gets deployed. Two limits remain,
 which `reviews.py` applies:
@@ -136,7 +140,7 @@ class NewerTip:
         self._versions = UnitVersions(invocation.workspace, self._environment)
         self._tip_error: NylError | None = None
         """Why the tip is invalid."""
-        # Preparing a commit or running a fingerprint is slow, so each is done at most once.
+        # Preparing a commit or running a fingerprint is slow, so call these cached forms of the `_uncached_` methods.
         self._inputs_at = cache(self._uncached_inputs_at)
         self._valid_inputs_at = cache(self._uncached_valid_inputs_at)
         self._fingerprinted_digest = cache(self._uncached_fingerprinted_digest)
@@ -269,8 +273,7 @@ class NewerTip:
         """Compare a unit's receipt with the source commit and with a later commit.
 
         `later` is None if that commit is invalid or does not declare the environment. It need not be the tip, despite
-        the field `unchanged_at_tip`. The result counts as a revert if the later commit matches the receipt and the
-        source commit does not, or if `reverted` lists a file or field.
+        the field `unchanged_at_tip`.
         """
         return Execution(
             self._own.prepared.kinds[name],
@@ -324,11 +327,12 @@ class NewerTip:
         if has_other_digest and any(self._fingerprinted_digest(each, name) == digest for each in earlier):
             return _complete_revert(self._own.prepared.kinds[name])
         earlier_versions = self._earlier_versions(name, earlier)
-        # 2. A file or field is back at its deployed version, which may be from another branch, such as a hotfix.
+        # 2. A file or field is back at its deployed version, as when `size` goes from 1 to 2 and back to 1. That
+        #    version may be from another branch, such as a hotfix.
         comparison = self._compare_with_receipt(name, self._valid_inputs_at(commit))
         if comparison.reverted:
             return comparison
-        # 3. A file or field is back at its version in an undeployed commit.
+        # 3. A file or field is back at its version in an undeployed commit, as when `size` goes 1, 2, 3 and back to 2.
         reverted = reverted_changes(earlier_versions, source, later)
         if not reverted:
             # 4. Single lines are restored, while other edits to the same file or field remain.
@@ -353,7 +357,7 @@ class NewerTip:
         return self._valid_inputs_at(commit) is not None
 
     def _commits_back_to_deployed(self, history: BranchHistory, name: str) -> list[str]:
-        """Return the commits before the source commit, back to the first that has a unit's deployed version.
+        """Return the commits before the source commit, newest first, up to and including the unit's deployed version.
 
         The search ends there, because going back to a still older version is a new change and not a revert.
         """
@@ -385,8 +389,8 @@ class NewerTip:
         """Return the files and fields in which a commit undoes the lines of an undeployed commit.
 
         Suppose that the branch has the commits A to E. A is deployed, C is the source commit, and `commit` is E. This
-        checks whether the edit from D to E undoes the edit from A to B, or the one from B to C. Commits that do not
-        show the unit's inputs are skipped.
+        checks whether the edit from D to E undoes the edit from A to B, or the one from B to C. Here, `earlier` is
+        [B, A] and `between` is [D]. Commits in which the unit's inputs are unknown are skipped.
         """
         has_known_inputs = partial(self._has_known_inputs, name)
         version_at = partial(self._version_with_possible_inputs, name)
@@ -407,7 +411,7 @@ class NewerTip:
         return reverted_lines(changes, cache(self._content))
 
     def _has_known_inputs(self, name: str, commit: str) -> bool:
-        """Return whether a commit shows a unit's inputs. A fingerprint can only run in a valid commit."""
+        """Return whether a commit declares a unit, and is valid enough to run its fingerprint if it has one."""
         if self._has_fingerprint(name):
             return self._fingerprinted_digest(commit, name) is not None
         return name in self._units_at(commit)
@@ -420,7 +424,7 @@ class NewerTip:
         return self._fingerprinted_digest(before, name) != self._fingerprinted_digest(after, name)
 
     def _version_with_possible_inputs(self, name: str, commit: str) -> UnitVersion:
-        """Return a unit's version at a commit. Any file may be an input of a unit with a fingerprint."""
+        """Return a unit's version at a commit, with every file of that commit if a fingerprint may read any."""
         declared = self._versions.version(name, commit)
         if not self._has_fingerprint(name):
             return declared
@@ -518,7 +522,7 @@ class NewerTip:
 
 
 def _complete_revert(kind: Kind) -> Execution:
-    """Return the comparison that `undone_work` reports as a revert, without naming a file or field."""
+    """Return a comparison that reads "reverts the change to <unit>", for a revert whose files are unknown."""
     return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
 
 

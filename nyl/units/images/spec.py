@@ -18,6 +18,7 @@ _DOCKER_HUB_KEY = "https://index.docker.io/v1/"
 BUILDAH = "buildah"
 BUILDX = "buildx"
 _HOST = r"(localhost|[a-z0-9][a-z0-9-]*(\.[a-z0-9-]+)+|[a-z0-9][a-z0-9.-]*(?=:))(:[0-9]+)?"
+"""`localhost`, a name with a dot such as `registry.example.com`, or any name with a port such as `registry:5000`."""
 _END = r"(?![\s\S])"
 """Matches only at the very end. In Python, `$` also matches before a trailing newline."""
 _PATH_COMPONENT = r"[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*"
@@ -150,6 +151,7 @@ SCHEMA: Mapping[str, Any] = {
     },
 }
 CONTEXT = "/context"
+"""The JSON Pointer to `spec.context`."""
 _CONTEXTS_POINTER = "/contexts"
 IGNORE_FILES = (".containerignore", ".dockerignore")
 
@@ -183,7 +185,7 @@ class ImageRepository(Struct, frozen=True):
 
 
 class Login(Struct, frozen=True):
-    """The secret keys of one registry's credentials."""
+    """The keys of the secrets that contain one registry's username and password."""
 
     username: str
     password: str
@@ -225,7 +227,10 @@ class ImageSpec(Struct, frozen=True):
 
     @property
     def inputs(self) -> Inputs:
-        """The Dockerfile and the context files that are not ignored."""
+        """The Dockerfile and the context files that are not ignored.
+
+        Only these files are checked out (`private`), and only for an execution (`execution_only`).
+        """
         directories = (
             InputFiles((source.path,), source.pointer, ignore, submodules=True) for source, ignore in self.sources()
         )

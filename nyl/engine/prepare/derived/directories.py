@@ -8,6 +8,10 @@ Suppose that the files of `app` contain `dependency "net" { config_path = "../ne
 3. With one owner, `app` gets the entry `{unit: net, rerun: true}`, so it waits for `net` and runs again after it.
    Otherwise it gets a warning, and is deployed without the dependency.
 
+If `app` gets no entry, or `net` is in another environment, the directory is also *protected*: it is listed in the spec
+field `dependsOnDirectories` of `app`, which stops the teardown of `net`. Deleting the file that declares `net` would
+otherwise remove the dependency, and allow that teardown while `app` still reads it.
+
 *Written* dependencies are those in the user's spec: `dependsOn` and references to other units. This module reads no
 state and starts no deployment tool.
 """
@@ -45,6 +49,7 @@ class DirectoryEdges:
         self._environments = dict(sources.project.environments)
         self._renderings: dict[str, Rendering] = {}
         self._render_errors = Problems()
+        # Call these cached forms instead of the `_find_` methods.
         self._units_by_directory = cache(self._find_units_by_directory)
         self._links = cache(self._find_links)
         self._written_environments = cache(self._find_written_environments)
@@ -66,7 +71,7 @@ class DirectoryEdges:
         return replace(rendering, units=units, warnings=tuple(warnings))
 
     def readers(self, environment: Environment, directory: str | None) -> Iterator[RenderedUnit]:
-        """Yield the units of an environment that protect a directory, as `_resolve_links` describes."""
+        """Yield the units of an environment that list a directory as protected."""
         for unit in self.add(environment, self._rendering(environment.name)).units.values():
             if directory in unit.spec.get(DEPENDENCY_DIRECTORIES, ()):
                 yield unit
@@ -74,12 +79,7 @@ class DirectoryEdges:
     def _resolve_links(
         self, environment: str, unit: RenderedUnit, links: Sequence[Link]
     ) -> tuple[RenderedUnit, list[Diagnostic]]:
-        """Return the unit with an entry for each link's producer, and the warnings for the links without one.
-
-        A directory is *protected* if it gets no entry, or if nyl finds its owner in another environment. It is then
-        stored in the spec field `DEPENDENCY_DIRECTORIES`, which stops the teardown of that directory's unit. Deleting
-        the producer's unit file would otherwise remove both the dependency and the protection.
-        """
+        """Return the unit with its derived entries and protected directories, and warnings for the other links."""
         listed = [address.seen_from(environment) for address in unit.depends_on]
         producers: list[UnitAddress] = []
         protected_directories: set[str] = set()
@@ -106,8 +106,8 @@ class DirectoryEdges:
             if is_in_other_environment:
                 protected_directories.add(directory)
 
-        # The warning for an unknown directory advises listing its unit in `dependsOn`. Every entry that no other link
-        # explains is therefore treated as such a producer.
+        # If a directory is known only at run time, the warning asks the user to list its unit in `dependsOn`. So assume
+        # that the entries which match no known directory are those units, and warn only if there are none.
         unknown_links = [link for link in links if link.target is None]
         unmatched_entries = [address for address in listed if address not in producers]
         if unknown_links and unmatched_entries:
@@ -133,7 +133,8 @@ class DirectoryEdges:
                 return f"the spec of {producer} makes it wait for {unit}", _REMOVE_ENTRY
             return None
         if producer.environment in self._written_environments(environment):
-            return None  # The environment already waits for that one.
+            return None  # A written dependency already orders the two environments, so this link adds no cycle.
+        # Look for a way back from the producer's environment, through written dependencies or other links.
         if environment in reachable(producer.environment, self._possible_environments):
             return f"the environments {environment} and {producer.environment} would wait for each other", _WRITE_ENTRY
         return None
