@@ -9,7 +9,11 @@ from nyl.core.exits import Exit
 
 
 class Code(Enum):
-    """A stable diagnostic code. `exit` applies when it is reported as an error."""
+    """A stable diagnostic code.
+
+    `exit` is the exit code if the diagnostic is reported as an error. It is `Exit.ERROR` unless the member names
+    another. A code with `Exit.OK` never fails a command by itself.
+    """
 
     exit: Exit
 

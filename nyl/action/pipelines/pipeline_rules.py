@@ -32,7 +32,7 @@ class Trigger(Enum):
     PULL_REQUEST = auto()
     MERGE = auto()
     FORM = auto()
-    """A person started the workflow, and listed pipelines in its form."""
+    """A manual run, for which a person listed pipelines in GitHub's "Run workflow" form."""
 
 
 class StallCause(Enum):
@@ -73,11 +73,15 @@ class PipelineSelection(Struct, frozen=True):
 
 
 class Bypass(Struct, frozen=True):
-    """The form for a new run that continues without a pipeline whose failure has stopped the present run."""
+    """What to enter in the workflow's form, to continue without a pipeline whose failure has stopped a run."""
 
     continuing: Set[str]
+    """The pipelines for the input `pipelines`."""
     skipped: Set[str]
-    """The stopped pipeline and its readers, if one reads from a continuing pipeline and would be included with it."""
+    """The pipelines whose environments go in the input `skip`: the stopped one and its readers, or none.
+
+    If the stopped `payments` reads from the continuing `platform`, the new run would otherwise include `payments` too.
+    """
     producers: Set[str]
     """The continuing pipelines that the stopped one reads from. Their change may have caused its failure."""
 
@@ -152,6 +156,7 @@ def _select_for_merge(changed: Set[str], reads: Reads, progress_of: _ProgressOf)
 
 
 def _behind_and_their_readers(pipelines: Set[str], reads: Reads, progress_of: _ProgressOf) -> set[str]:
+    """Return those of `pipelines` that are not up to date, and their direct and indirect readers."""
     behind = {pipeline for pipeline in sorted(pipelines) if not progress_of(pipeline).is_up_to_date}
     # A reader that is up to date gets work when its producer's outputs change.
     return _with_readers(behind, reads)
@@ -233,6 +238,7 @@ def _with_producers(pipelines: Iterable[str], reads: Reads) -> set[str]:
 
 
 def _reachable(start: Iterable[str], edges: Reads) -> set[str]:
+    """Return `start` and every pipeline that a chain of `edges` leads to from there."""
     found = set(start)
     while added := {neighbor for name in found for neighbor in edges[name]} - found:
         found |= added

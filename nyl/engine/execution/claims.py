@@ -106,16 +106,18 @@ class ClaimGuard:
     """Keeps two units from using the same resource, and a teardown from destroying one that is still in use.
 
     Other environments are read only if a unit with claims may start. The threads that run units share one guard.
+    Where a method takes a `ledger`, that is nyl's state with the run's own results on top.
     """
 
     def __init__(self, states: States, units: RecordedUnits) -> None:
         self._states = states
         self._loader = units
+        """Loads the recorded units' files, and provides the workspace and this environment's name."""
         self._lock = Lock()
         self._own_units: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
         self._own_index = ClaimIndex()
-        """Finds the names in `_own_units` by resource. It keeps outdated entries, so it only narrows the search."""
+        """Finds units by resource. Entries are never removed, so look up a match's present claims in `_own_units`."""
         self._dead_run_units: list[Claimant] = []
         """This environment's units that a dead run started, and whose results are not imported yet."""
         self._declared_by_commit: dict[str, Declarations] = {}
@@ -129,6 +131,8 @@ class ClaimGuard:
         self._rendered_units = cache(self._render_units)
         self.requests: dict[str, Request] = {}
         """Each unit's latest request, by name."""
+
+    # Requests, from before a unit starts until its driver has confirmed the claims
 
     @renamed(drivers="units")  # 0.1.0 called the parameter `drivers`
     def preload(self, units: Iterable[CheckedUnit], source_commit: str) -> None:
@@ -281,6 +285,8 @@ class ClaimGuard:
             declared = self._declared_at(source_commit).get((self._loader.environment, unit.name, unit.kind))
         return declared is not None and declared.claims is not None
 
+    # The claims of a script, checked without running it
+
     def script_problem(self, unit: RenderedUnit, ledger: Ledger, source_commit: str) -> NylError | Diagnostic | None:
         """Check a declared script's claims without reserving them.
 
@@ -312,13 +318,12 @@ class ClaimGuard:
                 claimed |= rules.named_claims(unit.spec)
         return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
 
+    # Possible successors of a leaving unit
+
     def read_successors(
         self, leaving: Iterable[DesiredUnit], ledger: Ledger, source_commit: str, find: FindClaims
     ) -> None:
-        """Read the claims of the leaving units' possible successors with `find`. Call it while no unit runs.
-
-        `ledger`, here and below, is the state with the run's own results on top.
-        """
+        """Read the claims of the leaving units' possible successors with `find`. Call it while no unit runs."""
         for document in leaving:
             driver = self._loader.workspace.recorded_driver(document.unit)
             if _is_teardown_by_command(document):
@@ -396,7 +401,7 @@ class ClaimGuard:
         not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
         if error := rules.successor_error(unit, before, not_run_yet, owners):
             return error
-        # 2. `read_successors` could not read the claims of a new unit that is not proven to have other resources.
+        # 2. `read_successors` could not read the claims of a new unit that has no receipt or established claim yet.
         for new in rules.unproven_units(unit, before, request.declared, owners):
             if new.environment != unit.environment:
                 continue  # This job is not expected to have another environment's credentials.
@@ -405,6 +410,8 @@ class ClaimGuard:
                 return rules.unknown_claims_error(unit, new, claims_or_reason)
         # 3. `read_successors` found that a new unit uses one of the leaving unit's resources.
         return rules.teardown_error(unit, rules.established(unit.claims), self._successors_with_claims(request))
+
+    # Conflicts with other units
 
     def _conflict_error(self, request: Request) -> NylError | None:
         """Return the error if another unit may use one of the wanted resources."""
@@ -455,6 +462,8 @@ class ClaimGuard:
         is_rename = declared.environment == request.unit.environment and request.unit.name in declared.former_names
         return is_rename and declared.declaration not in self._declared_at(request.source_commit)
 
+    # Owners, from nyl's state
+
     @property
     def _is_preview(self) -> bool:
         environment = self._loader.workspace.worktree.environments.get(self._loader.environment)
@@ -500,6 +509,8 @@ class ClaimGuard:
         for units in self._readable_other_states():
             owners += units.candidates(claims)
         return owners
+
+    # Declarations, from commits
 
     def _competing_declarations(self, source_commit: str, work: Work) -> ClaimIndex:
         """Return the declarations that may claim a unit's resources: those at the source commit and at HEAD.
@@ -635,6 +646,9 @@ def _is_torn_down_with(declared: Claimant, leaving: DesiredUnit, ledger: Ledger)
     tears_down_all = deletion.reason is DeletionReason.DECOMMISSION
     is_held_by_same_command = document.hold.at == deletion.requested.at
     return tears_down_all or is_held_by_same_command
+
+
+# Reading the owners in an environment's state
 
 
 def _other_environments(states: States, own: str) -> Mapping[str, ClaimIndex | NylError]:

@@ -150,6 +150,7 @@ class PolicyCheck(Struct, frozen=True):
             return PolicyOutcome.FAIL, output.finish(context.masker.mask(f"the check could not start: {problem}"))
         # The program may have printed a value before it registered that value with `::add-mask::`.
         output.text = context.masker.mask(output.text)
+        # A program explains its own failure. nyl adds a reason only if it was interrupted or printed nothing.
         reason = interruption_reason(argv[0], result, policy.timeout)  # None if the program ran to its end
         if reason is None and result.exit_code == 0:
             return PolicyOutcome.PASS, output.finish()

@@ -37,10 +37,11 @@ _NEEDS_MOCKS = Failed(
 
 
 class ModuleChecks:
-    """Checks the units of one environment.
+    """Checks the units of one environment, in three steps:
 
-    Call `note_mocks` with the plan of each unit that is expected to run. `without_usable_plan` then lists the units
-    that `own_errors` must check.
+    1. Call `note_mocks` with the plan of each unit that is expected to run.
+    2. Call `without_usable_plan`, whose result includes the units that step 1 found to need mocks.
+    3. Pass that result to `own_errors`.
     """
 
     def __init__(self, survey: Survey, inputs_may_change: Callable[[CheckedUnit], bool]) -> None:
@@ -76,14 +77,17 @@ class ModuleChecks:
         return unplanned
 
     def own_errors(self, executor: "UnitExecutor", unplanned: Mapping[str, Failed | None]) -> Job[dict[str, Failed]]:
-        """Return the errors that no producer could fix, by unit. This validates modules in parallel where necessary."""
+        """Return the errors that no producer could fix, by unit.
+
+        Only the units that a pull request edits are checked, and missing credentials do not count. If a unit has no
+        plan, or its inputs may still change, its module is validated. Otherwise the error of its plan is its own.
+        """
         if not unplanned:
             return {}
         from nyl.engine.planning.base_branch import edited_units
 
         prepared = self._survey.prepared
-        # `error_check` passes every unit that is not edited. Outside a pull request, no unit counts as edited.
-        edited = edited_units(executor.invocation, prepared)
+        edited = edited_units(executor.invocation, prepared)  # empty outside a pull request
         errors = {}
         to_validate = []
         for name, failed in unplanned.items():
@@ -124,7 +128,7 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
     generates_files = bool(spec.get("prepare") or spec.get("terragrunt"))
     lacks_environment_variable = spec.get("env") != unit.rendered.spec.get("env")
     if generates_files and lacks_environment_variable:
-        return None  # Without one of its environment variables, it could generate an invalid module.
+        return None  # With a variable missing, `prepare` or Terragrunt could generate an invalid module.
     workspace.progress(executor.environment, f"validating {name}")
     error: Failed | None = None
 
@@ -134,8 +138,9 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
 
     # This copy of the executor discards its warnings, which would repeat the plan's.
     quiet_executor = replace(executor, warnings=[])
-    # `work` calls `find_error` in a checkout. Its result is ignored, because a missing secret, say, is not a typo.
     checkouts = plan_checkouts(prepared.contents[name], prepared.inputs[name])
+    # `work` calls `find_error` in a checkout. If `work` fails before that, as on a missing secret, the module is not at
+    # fault, so that failure is ignored.
     quiet_executor.work(unit, checkouts, find_error, spec=spec)
     return error
 

@@ -2,7 +2,7 @@
 
 Suppose that `cache` was deployed from commit A, and commit B deletes it. Its teardown needs the spec and files of A.
 `RecordedUnits.read` takes the spec from the unit's desired document, without rendering templates, and the files from
-the recorded commits. Those are identified by a "pointer":
+the recorded commits. A `Content` has the files of one commit. A unit has one for each "pointer":
 
     MAIN         the source commit, which has the project
     "/source"    the commit of a source field: a part of the spec that names a path, possibly in another repository
@@ -51,16 +51,16 @@ class CurrentDirectory(Struct, frozen=True):
     path: str
     """The value of `source.path`."""
     undecided: UnitCheckouts | None
-    """The checkouts in which to ask Terragrunt, if only it can evaluate the `exclude` block."""
+    """None, unless nyl cannot evaluate the `exclude` block itself. Then, the checkouts in which to ask Terragrunt."""
 
 
 class RecordedUnit(Struct, frozen=True):
-    """A recorded unit whose driver and files are available."""
+    """A recorded unit whose driver and files are available. `removal/teardowns.py` sets the fields with defaults."""
 
     document: DesiredUnit
     unit: CheckedUnit
     place: UnitCheckouts
-    """The checkouts in which its driver runs. `removal/teardowns.py` sets the remaining fields."""
+    """The checkouts in which its driver runs."""
     is_partly_removed: bool = False
     """Whether an earlier teardown is known to have started its destructive step."""
     current: tuple[CurrentDirectory, ...] = ()
@@ -149,7 +149,8 @@ class RecordedUnits(Struct, dict=True):
     def _sensitive_output_names(self, document: DesiredUnit) -> tuple[str, ...]:
         """Return the names of the sensitive outputs in the other Terraform states that a unit reads.
 
-        Their values must be hidden, but `terraform_remote_state` drops the marks, so the producers' files are read.
+        Their values must be hidden, but `terraform_remote_state` does not mark them as sensitive. The names therefore
+        come from the producers' files.
         """
         from nyl.engine.prepare.derived.resources import ResourceEdges
         from nyl.engine.prepare.derived.sources import AnalyzedSources
@@ -226,7 +227,7 @@ class RecordedUnits(Struct, dict=True):
     def _field_substitutes(
         self, document: DesiredUnit, field: SourceField, project_content: Content
     ) -> Iterator[Content]:
-        """Yield the recent commits of a field's revision that have its recorded files. Without one, yield none."""
+        """If a source field has a `revision`, yield its recent commits that have the field's recorded files."""
         if field.revision is None:
             return
         url = document.inputs.sources[field.pointer].repository

@@ -4,13 +4,14 @@ nyl's state has two refs. The desired ref has the units' specs and the environme
 the receipts and attestations. A `Revision` is a commit of either. Its trailers name the command and run that wrote it.
 
 In an environment that has attestations or is promoted from, a complete reconcile writes the field `settled` to that
-record. Each commit that adds or changes the field starts a version, which the code calls a "settled state" or "state":
+record. Each commit that adds or changes the field starts a version, which the code calls a `SettledState`:
 
     desired     d1: settled on commit A                       d2: settled on commit B
     observed    o1: receipts of A        o2: `qa` passes      o3: receipts of B
 
 `SettledStates` lists d2 and d1. The `SettledState` of d1 lasts through o1 and o2, so it has the pass. It *ends* at o3,
-where a receipt changes. An attestation's "scope" is its unit's name, or `ENVIRONMENT_SCOPE`.
+where a receipt changes. Below, a "state" is always such a version, and `snapshot` has nyl's state at the refs' tips.
+An attestation's "scope" is its unit's name, or `ENVIRONMENT_SCOPE`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -193,7 +194,8 @@ def unsettled_reason(states: SettledStates) -> str:
     units = enumerated(f"{unit} ({problem})" for unit, problem in problems.items() if problem)
     if units:
         return f"These units of {snapshot.environment} are not current: {units}."
-    # Only an environment that has attestations or is the source of a PromotionPath records `settled`.
+    # Only an environment that has attestations or is the source of a PromotionPath records `settled`. "The path" is
+    # the PromotionPath that the caller promotes along.
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 
@@ -322,7 +324,8 @@ class SettledState:
     def soaked_until(self, now: Instant) -> Instant:
         """Return the time up to which the state is known to have run unchanged: its end, or else `now`.
 
-        A live or unimported run may have changed a unit, so its start counts if that is earlier.
+        A run whose results are not in nyl's state yet may have changed a unit, so its start counts if that is earlier.
+        The exception is a dead run that left nothing to import.
         """
         lease = self._states.snapshot.lease
         runs = self._states.snapshot.runs
@@ -376,7 +379,8 @@ class SettledState:
         return {scope: by_name for scope, by_name in results.items() if by_name}
 
     def _environment_results(self) -> dict[str, Attestation]:
-        # Adding a unit does not end a state, so a newer state can replace the file while this one lasts.
+        # Adding a unit starts a newer state without ending this one, and the newer state's results can replace the
+        # file. So read the file at every commit, and keep the results for this state's receipts.
         results: dict[str, Attestation] = {}
         for revision in self._lifetime:
             stored = self._states.reader.read(

@@ -3,8 +3,14 @@
 Suppose that a promotion changes `db` and `app`, and that the reconcile deploys `db` while `app` awaits approval. The
 run stores `app` as *undeployed* (`undeployed_units`), so the promotion is shown as incomplete (`deployment_problem`).
 
-The functions from `has_failed` on judge past runs. They read a run's *summary*, the list of results in the message of
-its transition commit. A *test* is an attestation.
+A unit can be behind in three ways:
+
+* *Outdated*: it has no receipt for its present inputs.
+* *Undeployed*: it has been outdated ever since the latest promotion.
+* *Lagging*: it is not deployed at the environment's recorded commit, whether a promotion chose that commit or not.
+
+`is_failure` judges a unit in a command's report. The functions after it judge past runs by their *summary*, the results
+in the transition commit's message. They take one unit's `entry`, or all `results`. A *test* is an attestation.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -31,9 +37,8 @@ def undeployed_units(
 ) -> tuple[str, ...] | None:
     """Return the units that have yet to run for the latest promotion, or None if no such list is recorded.
 
-    `sequence` is the number of the promotion that this run applies, if any. `outdated` are the units without a receipt
-    for their inputs. `replaces_hotfix` is whether the run goes back to the promoted commit after another commit was
-    deployed, such as a hotfix with --source.
+    `sequence` is the number of the promotion that this run applies, if any. `replaces_hotfix` is whether the run
+    goes back to the promoted commit after another commit was deployed, such as a hotfix with --source.
 
     A new promotion, or the return from a hotfix, starts a new list. Otherwise the list only shrinks, so that a later
     change does not make a deployed promotion incomplete.
@@ -48,10 +53,7 @@ def undeployed_units(
 
 
 def lagging_units(snapshot: StateSnapshot, record: EnvironmentRecord, results: Results) -> tuple[str, ...]:
-    """Return the units that are not deployed at the environment's recorded commit, whether it was promoted or not.
-
-    `results` are those of the run that recorded the commit, if they are known.
-    """
+    """Return the lagging units. `results` are those of the run that recorded the commit, if they are known."""
     # The state cannot show that a waiting unit lags, because its documents still describe the previous version.
     waiting = {unit for unit, entry in results.items() if entry.get("result") in _WAITS}
     return tuple(name for name in record.ownership if name in waiting or _is_lagging(snapshot, record, name))
@@ -71,14 +73,14 @@ def _is_lagging(snapshot: StateSnapshot, record: EnvironmentRecord, name: str) -
 
 
 def deployment_problem(snapshot: StateSnapshot) -> DeploymentProblem | None:
-    """Return whether the last promotion that a reconcile picked up has failed or is incomplete, or None if neither."""
+    """Return FAILED or INCOMPLETE for the last promotion that a reconcile picked up, or None if it is neither."""
     record = snapshot.environment_record
     if record is None:
         return None
     # Earlier versions of nyl did not record the undeployed units, so any unit's failure counts.
     units = record.ownership if record.undeployed_units is None else record.undeployed_units
     has_failed_unit = any(snapshot.observed[unit].condition for unit in units if unit in snapshot.observed)
-    if has_failed_unit or stored_failures(snapshot):
+    if has_failed_unit or stored_failures(snapshot):  # failed attestations
         return DeploymentProblem.FAILED
     return DeploymentProblem.INCOMPLETE if record.undeployed_units else None
 
@@ -157,7 +159,7 @@ def has_failed_test(entry: Mapping[str, Any]) -> bool:
 
 
 def has_failure(results: Results) -> bool:
-    """Return whether a unit or a test failed in a run."""
+    """Return whether any unit or test failed in a run."""
     return any(has_failed(entry) or has_failed_test(entry) for entry in results.values())
 
 

@@ -7,7 +7,9 @@ The functions form four groups, in this order:
 
 1. The key. It includes the keys of the `dependsOn` entries that have `rerun: true`.
 2. Dependency runs, from `with_dependency_runs` on. A producer can execute again with the same key. A consumer's receipt
-   therefore also records the producers' run IDs, and `rerun_reason` compares them.
+   therefore also records the producers' run IDs, and `rerun_reason` compares them. For a `rerun: true` dependency, any
+   execution counts (`followed_run`). For a producer whose resources the unit reads, only an execution that may have
+   changed an output or replaced a resource counts (`with_followed_runs`).
 3. Keys of earlier nyl versions, which `as_last_executed` and `differs_only_in_unused_files` accept, so that an upgrade
    does not run a unit again.
 4. `changed_inputs`, which lists the differences for a report.
@@ -151,7 +153,7 @@ def with_dependency_runs(
 
 
 def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the ID of the run that wrote a producer's receipt, or None if the receipt is missing or too old.
+    """Return the ID of the last run of a `rerun: true` dependency, or None if its receipt is missing or too old.
 
     Earlier nyl versions recorded no `dependency_runs`. Counting their runs as new would rerun consumers on an upgrade.
     """
@@ -163,7 +165,7 @@ def with_followed_runs(
 ) -> InputRecord:
     """Add to the inputs a run ID for each producer whose resources the unit reads, as with a Terraform remote state.
 
-    `key` and `receipt` belong to that unit, the *reader*. It runs again if its receipt lacks one of the added IDs.
+    `key` and `receipt` belong to that consumer, called the *reader*. It runs again if its receipt lacks an added ID.
     """
     runs = {}
     for address, producer in producers.items():
@@ -222,9 +224,11 @@ def as_last_executed(
 ) -> Mapping[str, Any]:
     """Return the spec without the reruns that a nyl upgrade has added, if that reproduces the receipt's key.
 
-    nyl turns the `dependency` blocks of a Terragrunt unit into `dependsOn` entries with `rerun: true`. `derived` has
-    these producers' receipts. Earlier versions added no such entries, so their keys differ. The unit read the outputs
-    anyway, so its receipt stays valid until one of the producers runs again. In any other case, the spec is unchanged.
+    Suppose that the Terragrunt unit `app` has a `dependency` block for `db`. nyl derives a `dependsOn` entry with
+    `rerun: true` from it, and `derived` has the receipt of `db`. Earlier versions added no such entry, so they computed
+    another key. `app` read the outputs anyway, so its receipt stays valid until `db` runs again.
+
+    In any other case, the spec is returned unchanged.
     """
     receipt = observed.receipt if observed else None
     last_deployed = last_success(recorded, observed) if recorded and derived else None
@@ -274,8 +278,8 @@ def changed_inputs(
 
     Returns None if there is nothing to compare, as when a failed execution has replaced that document.
 
-    `spec` is normally resolved. For a unit that still waits for its producers, pass the unresolved spec, and its
-    `promoted` values by JSON pointer. The producers' values and the fingerprint are then not compared.
+    Without `promoted`, `spec` must be resolved. For a unit that still waits for its producers, pass the unresolved spec
+    and its `promoted` values by JSON pointer, or `{}`. The producers' values and the fingerprint are then not compared.
     """
     if spec is None or inputs is None or recorded is None or receipt is None:
         return None

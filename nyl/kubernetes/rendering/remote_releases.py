@@ -1,7 +1,10 @@
-"""Load the Releases of groups whose source is a locked commit of another repository.
+"""Load the Releases of *remote groups*: ApplicationGroups whose source is a locked commit of another repository.
 
-They receive the target's values but cannot access the project's bindings or files. The nyl.toml at their repository's
-root configures chart lookup.
+For example, a group's source may be the directory `releases` of a team's repository. `RemoteReleases.source` fetches
+the commit, and `documents` parses the Releases in that directory.
+
+These Releases receive the DeploymentTarget's `values`, but cannot access the project's files or its bindings of Release
+inputs. The nyl.toml at their repository's root configures chart lookup.
 """
 
 from collections.abc import Iterator
@@ -39,7 +42,7 @@ class RemoteSource(Struct, frozen=True):
         return without_credentials(self.url)
 
     def key(self, path: str) -> str:
-        """Return a file's index key, in the same format as for `fromGit` bindings."""
+        """Return a file's name in the rendered tree's index of sources. A `fromGit` input has the same format."""
         return f"@git/{self.url}@{self.commit}/{path}"
 
 
@@ -82,7 +85,7 @@ class RemoteReleases:
         return releases
 
     def unreadable(self, group: ApplicationGroup) -> Iterator[Unreadable]:
-        """Yield a remote group's unreadable declarations."""
+        """Yield the paths and documents that may declare a Release but cannot be read, such as a submodule."""
         source = self.source(group)
         if source is None:
             return
@@ -124,7 +127,7 @@ def repository_project(tree: WholeTree) -> ExpansionProject:
 
 
 def with_repository_url(error: NylError, shown: str) -> NylError:
-    """Add the repository URL `shown` to an error, unless the URL is empty."""
+    """Add a repository's URL, as in `RemoteSource.shown`, to an error. An empty URL adds nothing."""
     if not shown:
         return error
     return NylErrors(

@@ -29,7 +29,7 @@ _UNIT_FIXES = {
     "secrets": _SECRETS_FIX,
     **dict.fromkeys(("units", "needs", "dependency", "dependencies", "outputs", "fromUnit"), _OUTPUTS_FIX),
 }
-"""By unknown variable, for data that a unit receives through its spec instead."""
+"""The fix to suggest if a unit's template uses one of these undefined variables, as in `{{ secrets.token }}`."""
 MAX_EXCERPT_LENGTH = 160
 """The maximum length of an excerpt in a message."""
 
@@ -65,7 +65,10 @@ class Templates:
         values: str = "the Environment's `values`",
         names: str = "`values` and `environment`",
     ) -> None:
-        """In error messages, `values` is where to define a missing variable and `names` lists the variables."""
+        """`context` has the variables. `values` and `names` are phrases for error messages.
+
+        `values` says where to define a missing value, and `names` lists the available variables.
+        """
         self._context = context
         self._values = values
         self._names = names

@@ -88,7 +88,7 @@ class _Rules(Struct, frozen=True):
     A field that is not listed is not stored, unless `write` stores it in another place.
     """
     defaults: Plain = {}
-    """Overrides of the declared defaults. NODEFAULT makes a field required."""
+    """Overrides of the declared defaults. NODEFAULT makes a field required, so that it is written even if empty."""
     always: tuple[str, ...] = ()
     """Optional fields that are written even if they are false, empty or at their default. None is still omitted."""
     read: Callable[[Plain], None] | None = None
@@ -98,6 +98,8 @@ class _Rules(Struct, frozen=True):
 
 
 class _Field(Struct, frozen=True):
+    """How one field is stored. `name` is its attribute, and `read` and `write` convert its value if necessary."""
+
     name: str
     type: Any
     default: Any
@@ -122,7 +124,8 @@ def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
         read, write = _converters(info.type)
         fields[key] = _Field(info.name, info.type, default, is_always_written, read, write)
         if is_required:
-            # A missing collection is empty. Any other missing value is None, which the type check can then reject.
+            # Even a required collection may be absent, and reads as empty. Any other absent value reads as None,
+            # which the type check rejects unless the field allows None.
             when_absent[key] = _EMPTY.get(get_origin(info.type))
         elif key in rules.defaults:
             when_absent[key] = default

@@ -60,7 +60,8 @@ def walk(
     for page in _pages(access, tip, expected):
         must_fetch_page = files
         for entry in page:
-            # Many callers read only the first commit, whose files were fetched with the ref.
+            # Fetch a page's files once. Many callers stop at the tip, whose files came with the ref, so wait until
+            # the caller goes further.
             if must_fetch_page and not is_tip:
                 fetch_trees(access.repository, [each.commit for each in page])
                 must_fetch_page = False
@@ -94,6 +95,7 @@ def _pages(access: StateAccess, tip: str, expected: int) -> Iterator[list[_LogEn
             continue  # another walk has fetched this commit's parents in the meantime
         if fetched_depth == FULL_DEPTH:
             raise history_unavailable(access.refs, access.remote.description)
+        # Fetch `expected` commits first. If the caller wants still more, multiply the depth with each fetch.
         known_depth = max(commits_read, fetched_depth)
         wanted_depth = expected if known_depth < expected else known_depth * _GROWTH_FACTOR
         fetched_depth = min(wanted_depth, FULL_DEPTH)
