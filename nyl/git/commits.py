@@ -74,11 +74,11 @@ class CommitWriter:
         options = [word for parent in parents for word in ("-p", parent)]
         result = repository.gateway.with_config([*signing.settings(), ("i18n.commitEncoding", "UTF-8")]).run(
             repository.command("commit-tree", "--gpg-sign", *options, f"{commit}^{{tree}}"),
-            signing.directory,
-            spec.message,
-            _SIGNER_TIMEOUT,
-            {f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in person.items()},
-            lambda: repository.on_wait("waiting for the commit signer"),
+            cwd=signing.directory,
+            stdin=spec.message,
+            timeout=_SIGNER_TIMEOUT,
+            extra={f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in person.items()},
+            on_slow=lambda: repository.on_wait("waiting for the commit signer"),
         )
         if result.code != 0:
             signing.is_required = False  # The run still has to save its results and release the lease.

@@ -20,10 +20,12 @@ from nyl.core.structs import replace
 from nyl.git.config import GitConfig, Identity, comparable_url, is_relative, parse_config
 from nyl.git.process import Gateway, GitCalls, GitResult, WaitNotice, command_failed
 
-_PATH = re.compile(r"\S*/\S*")
-_SIGNATURE = re.compile(r"\b((un)?sign(ed|ing|atures?)?(?![- ]off)|gpg(sig)?|unverified commits?)\b", re.IGNORECASE)
+_WORD_WITH_SLASH = re.compile(r"\S*/\S*")
+_MENTIONS_SIGNING = re.compile(
+    r"\b((un)?sign(ed|ing|atures?)?(?![- ]off)|gpg(sig)?|unverified commits?)\b", re.IGNORECASE
+)
 
-_SUPPORTED = "--path-format=absolute"
+_ABSOLUTE_PATHS = "--path-format=absolute"
 _OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 
 ORIGIN = "origin"
@@ -285,7 +287,7 @@ def project_url(repository: Repository) -> str | None:
 
 def demands_signature(rejection: str) -> bool:
     """Return whether a remote's rejection is about signatures. Git has no status code for this."""
-    return _SIGNATURE.search(_PATH.sub("", rejection)) is not None
+    return _MENTIONS_SIGNING.search(_WORD_WITH_SLASH.sub("", rejection)) is not None
 
 
 def _no_repository(start: Path) -> NylError:
@@ -318,7 +320,7 @@ def _places(start: Path, gateway: Gateway) -> _Places:
     result = gateway.run(
         [
             "rev-parse",
-            _SUPPORTED,
+            _ABSOLUTE_PATHS,
             "--git-dir",
             "--git-common-dir",
             "--show-object-format",
@@ -328,7 +330,7 @@ def _places(start: Path, gateway: Gateway) -> _Places:
         start,
     )
     lines = os.fsdecode(result.stdout).split("\n")
-    if lines[0] == _SUPPORTED:
+    if lines[0] == _ABSOLUTE_PATHS:
         raise NylError(
             Code.GIT_UNAVAILABLE,
             "The installed Git is too old.",

@@ -4,7 +4,7 @@ rich takes half a second to lay out 1,000 rows, longer than all of `nyl status`,
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 
 from nyl.report.terminal import clipped, colored, display_width, inert_lines, one_line, terminal_width
@@ -13,7 +13,7 @@ _GAP = "  "
 _MIN_WRAP_WIDTH = 24
 _ID_COLUMNS = frozenset({"LAST RUN", "SOURCE", "OLD", "NEW"})
 _LONG_ID = re.compile(r"^([0-9a-f]{12}|[0-9a-f]{8}-[0-9a-f]{4})[0-9a-f-]{23,}$")
-_ID = re.compile(r"[0-9a-f]{8}")
+_ID_PREFIX = re.compile(r"[0-9a-f]{8}")
 _VERDICT_COLUMNS = frozenset({"ACTION", "RESULT", "STATE", "FINDING"})
 _COLORS = {
     **dict.fromkeys(("failed", "uncertain", "drifted", "error", "unreadable", "teardown"), "red"),
@@ -31,23 +31,29 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequenc
     widths = _column_widths(cells)
     limit = terminal_width()
     if limit is None:
-        return "".join(f"{''.join(map(_padded, row, widths)).rstrip()}\n" for row in cells)
+        lines = ("".join(map(_padded, row, widths)) for row in cells)
+        return _joined(lines)
     if sum(widths) - len(_GAP) > limit:
         # `nyl get runs` keeps full ids, which `nyl recover --accept` needs.
-        ids = _ID_COLUMNS | {"RUN"} if "UNIT" in headings else _ID_COLUMNS
+        lists_units = "UNIT" in headings
+        ids = (_ID_COLUMNS | {"RUN"}) if lists_units else _ID_COLUMNS
         is_id = [heading in ids for heading in headings]
         cells = [list(map(_abbreviated, row, is_id)) for row in cells]
         widths = _column_widths(cells)
     if sum(widths[:-1]) + len(headings[-1]) > limit:
         records = ("".join(_field_lines(headings, row, limit)) for row in cells[1:])
         return "\n".join(record + _note(note, 0) for record, note in zip_longest(records, notes, fillvalue=""))
-    texts = ("".join(f"{line.rstrip()}\n" for line in _row_lines(headings, row, widths, limit)) for row in cells)
+    texts = (_joined(_row_lines(headings, row, widths, limit)) for row in cells)
     return "".join(text + _note(note, widths[0]) for text, note in zip_longest(texts, ["", *notes], fillvalue=""))
 
 
 def verdict_color(verdict: str) -> str | None:
     """Return the color of an action, result, state or finding."""
     return _COLORS.get(verdict, "yellow")
+
+
+def _joined(lines: Iterable[str]) -> str:
+    return "".join(f"{line.rstrip()}\n" for line in lines)
 
 
 def _note(note: str, indent: int) -> str:
@@ -59,8 +65,10 @@ def _row_lines(headings: Sequence[str], row: Sequence[str], widths: Sequence[int
     start = "".join(map(_padded, row[:-1], widths, headings))
     indent = sum(widths[:-1])
     room = limit - indent
-    first, *rest = lines = _wrap(row[-1], room)
-    if (rest and room < _MIN_WRAP_WIDTH) or max(map(display_width, lines)) > room:
+    lines = _wrap(row[-1], room)
+    first, *rest = lines
+    is_cramped = bool(rest) and room < _MIN_WRAP_WIDTH
+    if is_cramped or max(map(display_width, lines)) > room:
         first = ""
         rest = _wrap(row[-1], limit - len(_GAP))
         indent = len(_GAP)
@@ -72,7 +80,8 @@ def _field_lines(headings: Sequence[str], row: Sequence[str], limit: int) -> Ite
     indent = max(map(len, headings)) + len(_GAP)
     for heading, cell in zip(headings, row, strict=True):
         for index, line in enumerate(_wrap(cell, limit - indent) if cell else ()):
-            yield f"{'' if index else heading:{indent}}{_highlighted(heading, line)}\n"
+            label = heading if index == 0 else ""
+            yield f"{label.ljust(indent)}{_highlighted(heading, line)}\n"
 
 
 def _wrap(text: str, limit: int) -> list[str]:
@@ -91,7 +100,7 @@ def _abbreviated(cell: str, is_id: bool) -> str:
 
 
 def _highlighted(heading: str, cell: str) -> str:
-    is_verdict = heading in _VERDICT_COLUMNS and cell not in ("", heading) and not _ID.match(cell)
+    is_verdict = heading in _VERDICT_COLUMNS and cell not in ("", heading) and not _ID_PREFIX.match(cell)
     return colored(cell, verdict_color(cell)) if is_verdict else cell
 
 

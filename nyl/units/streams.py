@@ -102,15 +102,15 @@ class Transcript:
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._commands = MaskCommands(masker)
         self._buffer = ""
-        self._lines = _MAX_LINES
-        self._characters = _MAX_CHARACTERS
-        self._dropped = 0
+        self._lines_left = _MAX_LINES
+        self._characters_left = _MAX_CHARACTERS
+        self._dropped_bytes = 0
 
     def feed(self, data: bytes) -> None:
         """Process the next chunk."""
         self._commands.feed(data)
         if self._full:
-            self._dropped += len(data)
+            self._dropped_bytes += len(data)
             return
         self._process(self._buffer + self._decoder.decode(data))
 
@@ -118,18 +118,18 @@ class Transcript:
         """Flush the last line and report how much output was dropped."""
         self._commands.close()
         if self._full:
-            self._dropped += len(self._buffer.encode())
+            self._dropped_bytes += len(self._buffer.encode())
         else:
             self._process(self._buffer + self._decoder.decode(b"", True), last=True)
             if self._buffer:
                 self._emit_lines(self._buffer)
         self._buffer = ""
-        if self._dropped:
-            self._call(f"(nyl: {self._dropped} further bytes of output are not shown)")
+        if self._dropped_bytes:
+            self._call(f"(nyl: {self._dropped_bytes} further bytes of output are not shown)")
 
     @property
     def _full(self) -> bool:
-        return self._lines <= 0 or self._characters <= 0
+        return self._lines_left <= 0 or self._characters_left <= 0
 
     def _process(self, text: str, *, last: bool = False) -> None:
         # A trailing carriage return may be the first half of a CRLF.
@@ -155,7 +155,7 @@ class Transcript:
         lines = self._masker.mask(text).split("\n")
         for index, line in enumerate(lines):
             if self._full:
-                self._dropped += sum(len(dropped.encode()) + 1 for dropped in lines[index:])
+                self._dropped_bytes += sum(len(dropped.encode()) + 1 for dropped in lines[index:])
                 return
             if len(line) > LONGEST_LINE:
                 for start in range(0, len(line), LONGEST_LINE):
@@ -164,8 +164,8 @@ class Transcript:
                 self._emit(line)
 
     def _emit(self, line: str) -> None:
-        self._lines -= 1
-        self._characters -= len(line)
+        self._lines_left -= 1
+        self._characters_left -= len(line)
         self._call(_CONTROLS.sub("\ufffd", line))
 
     def _call(self, line: str) -> None:
@@ -342,32 +342,32 @@ class Excerpt:
     def __init__(self, limit: int, heading: bytes) -> None:
         self.truncated = False
         self.rest = b""
-        self._limit = self._room = limit
+        self._limit = self._bytes_left = limit
         self._heading = re.compile(rb"\n(%b.*)(?=\n)" % re.escape(heading))
-        self._pending = b"\n"
+        self._unscanned = b"\n"
 
     def __call__(self, chunk: bytes) -> bytes:
         """Return the part of the next chunk to keep."""
         if self.truncated:
             return self._headings(chunk)
         data = self.rest + chunk
-        end = data.rfind(b"\n", 0, self._room) + 1
-        if len(data) <= self._room:
-            self._room = self._room - end
+        end = data.rfind(b"\n", 0, self._bytes_left) + 1
+        if len(data) <= self._bytes_left:
+            self._bytes_left = self._bytes_left - end
             self.rest = data[end:]
             return data[:end]
         self.truncated = True
-        self._room = self._limit
+        self._bytes_left = self._limit
         self.rest = b""
         return data[:end] + self._headings(data[end:])
 
     def _headings(self, chunk: bytes) -> bytes:
-        data = self._pending + chunk
+        data = self._unscanned + chunk
         _, newline, last = data.rpartition(b"\n")
-        self._pending = newline + last if len(last) <= LONGEST_LINE else b""
+        self._unscanned = newline + last if len(last) <= LONGEST_LINE else b""
         headings = b"".join(line + b"\n" for line in self._heading.findall(data))
-        self._room -= len(headings)
-        return headings if self._room >= 0 else b""
+        self._bytes_left -= len(headings)
+        return headings if self._bytes_left >= 0 else b""
 
 
 def _is_unfinished_command(line: str) -> bool:

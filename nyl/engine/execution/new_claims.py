@@ -72,7 +72,7 @@ class ClaimFinder(Struct):
             found.append(claims)
             return _ABORT_PLAN
 
-        def act(context: "UnitContext") -> PlanOutcome:
+        def plan_until_claims(context: "UnitContext") -> PlanOutcome:
             context.check_claims = record_and_abort
             context.wants_only_claims = True
             return plan(unit.driver, unit.resolved(prepared.name, spec), context, ReceiptFacts())
@@ -81,10 +81,10 @@ class ClaimFinder(Struct):
         invocation.workspace.progress(prepared.name, f"reading the claims of {unit.name}")
         # The run's own guard may have reserved or refused claims for another unit of the same name, so use a new one.
         # The copy also keeps this plan out of the run's log files and warnings.
-        guard = ClaimGuard(invocation.states, self.executor.recorded)
-        executor = replace(self.executor, environment=prepared.name, claims=guard, logs=None, warnings=[])
+        empty_guard = ClaimGuard(invocation.states, self.executor.recorded)
+        executor = replace(self.executor, environment=prepared.name, claims=empty_guard, logs=None, warnings=[])
         checkouts = plan_checkouts(prepared.contents[unit.name], prepared.inputs[unit.name])
-        outcome = executor.work(unit, checkouts, act, spec=spec)
+        outcome = executor.work(unit, checkouts, plan_until_claims, spec=spec)
         if found:
             return found[0]
         if isinstance(outcome, Failed):
@@ -97,8 +97,8 @@ class ClaimFinder(Struct):
             workspace = invocation.workspace
             rendered = invocation.rendered.get(name)
             if rendered is None or rendered.source.commit != self.commit:
-                declared = workspace.project_at(self.commit).environments[name]
-                rendered = render_environment(workspace, declared, Source(self.commit), invocation.sources)
+                environment = workspace.project_at(self.commit).environments[name]
+                rendered = render_environment(workspace, environment, Source(self.commit), invocation.sources)
             # `failures` has the errors from rendering the run's own source. Clear it, or `prepare` would raise them.
             at_commit = replace(invocation, rendered={name: rendered}, failures={})
             self._prepared[name] = at_commit.prepare(name)
@@ -123,7 +123,7 @@ def probe_claims(
         return {}
     found: list[Claims] = []
 
-    def act(context: "UnitContext") -> Claims | Failed:
+    def plan_until_claims(context: "UnitContext") -> Claims | Failed:
         def record_and_abort(claims: Mapping[str, str]) -> Failed:
             if context.claims_are_empty:
                 claims = dict.fromkeys(claims, ABSENT)
@@ -138,10 +138,10 @@ def probe_claims(
         return outcome if isinstance(outcome, Failed) else {}
 
     # A new guard does not know the unit, so the probe neither checks nor reserves a claim.
-    guard = ClaimGuard(executor.invocation.states, executor.recorded)
-    prober = replace(executor, claims=guard, warnings=[])
+    empty_guard = ClaimGuard(executor.invocation.states, executor.recorded)
+    prober = replace(executor, claims=empty_guard, warnings=[])
     checkouts = plan_checkouts(prepared.contents[name], prepared.inputs[name])
-    result = prober.work(unit, checkouts, act, spec=spec)
+    result = prober.work(unit, checkouts, plan_until_claims, spec=spec)
     if isinstance(result, Failed):
         return replace(result, started=False)  # the unit has only planned
     return result

@@ -58,7 +58,7 @@ class UnitChanges:
         self._workspace = invocation.workspace
         self._base = base
         self._commit = commit
-        self._sides = cache(self._find_sides)
+        self._old_and_new = cache(self._find_old_and_new)
         self._edited_units = cache(self._find_edited_units)
         self._fingerprint_may_differ = cache(self._find_fingerprint_may_differ)
 
@@ -68,39 +68,85 @@ class UnitChanges:
         `running` has the units of other environments that the merge may run. A changed producer in another environment
         counts only if it is one of them. Raises NylError.
         """
-        old, new = self._sides(environment)
-        reached = self._edited_units(environment) | units_with_changed_secrets(self._workspace, new, self._base)
+        old, new = self._old_and_new(environment)
+        affected = self._edited_units(environment) | units_with_changed_secrets(self._workspace, new, self._base)
 
         @cache
-        def reached_in(other_environment: str) -> set[str]:
+        def affected_in(other_environment: str) -> set[str]:
             return self.affected_units(other_environment, running)
 
-        def is_reached(producer: UnitAddress) -> bool:
+        def is_affected(producer: UnitAddress) -> bool:
             if producer.environment is None:
-                return producer.unit in reached
-            return producer in running and producer.unit in reached_in(producer.environment)
+                return producer.unit in affected
+            return producer in running and producer.unit in affected_in(producer.environment)
 
         for name in new.order:
-            if name in reached:
+            if name in affected:
                 continue
-            is_consumer = any(map(is_reached, new.units[name].required))
+            is_consumer = any(map(is_affected, new.units[name].required))
             if is_consumer or self._fingerprint_may_differ(environment, name):
-                reached.add(name)
+                affected.add(name)
         if old is not None:
             # An earlier merge may have renamed a unit. Until that is promoted, the state has it under a former name.
-            for name in reached & old.units.keys():
-                reached.update(old.units[name].rendered.former_names)
-        return reached
+            for name in affected & old.units.keys():
+                affected.update(old.units[name].rendered.former_names)
+        return affected
+
+    def _find_old_and_new(self, name: str) -> tuple[PreparedEnvironment | None, PreparedEnvironment]:
+        """Return an environment at the base, unless it is new, and in the pull request."""
+        workspace = self._workspace
+        sources = self._invocation.sources
+        new = prepare_at_commit(workspace, sources, name, self._commit)
+        if name not in workspace.project_at(self._base).environments:
+            return None, new
+        return prepare_at_commit(workspace, sources, name, self._base), new
+
+    def _find_edited_units(self, environment: str) -> set[str]:
+        """Return the units that are added or removed, or have other files or another spec."""
+        old, new = self._old_and_new(environment)
+        if old is None:
+            return set(new.units)
+        removed = old.units.keys() - new.units.keys()
+        return changed_declarations(old, new) | removed
+
+    def _find_fingerprint_may_differ(self, environment: str, name: str) -> bool:
+        """Return whether an unedited unit's fingerprint differs, or cannot be compared."""
+        old, new = self._old_and_new(environment)
+        if old is None or not new.has_fingerprint(name):
+            return False
+        try:
+            return self._fingerprint_differs(old, new, name)
+        except NotInitialized:
+            return False  # The environment has no state, so nothing is deployed either.
+        except NylError:
+            return True
+
+    def _fingerprint_differs(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> bool:
+        """Evaluate both sides with the last deployed values of the unit's references and promotions."""
+        unit = new.units[name]
+        deployed: Mapping[str, Any] = {}
+        if unit.references or unit.promotions:
+            snapshot = self._invocation.states.store(new.environment).read(cached=True)
+            if name not in snapshot.desired:
+                return False  # Nothing is deployed that could change, and there are no values to plan with.
+            deployed = _deployed_values(unit, snapshot)
+        with_placeholders = _with_placeholders(unit, deployed)
+        uses_placeholder = with_placeholders != deployed
+        if uses_placeholder and not _is_publication(unit):
+            return True  # Given a placeholder, its `fingerprint` command could read other files than in a run.
+        before, after = (fingerprint_of(self._invocation, each, name, with_placeholders) for each in (old, new))
+        return before != after
 
     def changed_only_in(self, environment: str, others: Sequence[str]) -> list[str]:
         """Return the units that have an edit in `environment`, but in none of the `others`. Raises NylError."""
-        _, new = self._sides(environment)
+        _, new = self._old_and_new(environment)
         changed = []
         for name in sorted(self._edited_units(environment).union(new.units)):
             edits = self._edits(environment, name)
             if not (edits.declared or edits.rendered):
                 continue
-            if has_unplanned_edits(edits, [self._edits(other, name) for other in others]):
+            edits_elsewhere = [self._edits(other, name) for other in others]
+            if has_unplanned_edits(edits, edits_elsewhere):
                 changed.append(name)
         return changed
 
@@ -111,7 +157,7 @@ class UnitChanges:
         manifests. A field is listed without its value, so an edited template gives the same set in `dev` and `prod`,
         whatever sizes it computes. This runs no `fingerprint` command, which may need the environment's credentials.
         """
-        old, new = self._sides(environment)
+        old, new = self._old_and_new(environment)
         is_edited = name in self._edited_units(environment)
         if name not in new.units:
             return UnitEdits({"removed"}) if is_edited else UnitEdits()
@@ -178,51 +224,6 @@ class UnitChanges:
         old_objects = differing_objects(before, after)
         new_objects = differing_objects(after, before)
         return changed_fields(old_objects, new_objects)
-
-    def _find_sides(self, name: str) -> tuple[PreparedEnvironment | None, PreparedEnvironment]:
-        """Return an environment at the base, unless it is new, and in the pull request."""
-        workspace = self._workspace
-        sources = self._invocation.sources
-        new = prepare_at_commit(workspace, sources, name, self._commit)
-        if name not in workspace.project_at(self._base).environments:
-            return None, new
-        return prepare_at_commit(workspace, sources, name, self._base), new
-
-    def _find_edited_units(self, environment: str) -> set[str]:
-        """Return the units that are added or removed, or have other files or another spec."""
-        old, new = self._sides(environment)
-        if old is None:
-            return set(new.units)
-        removed = old.units.keys() - new.units.keys()
-        return changed_declarations(old, new) | removed
-
-    def _find_fingerprint_may_differ(self, environment: str, name: str) -> bool:
-        """Return whether an unedited unit's fingerprint differs, or cannot be compared."""
-        old, new = self._sides(environment)
-        if old is None or not new.has_fingerprint(name):
-            return False
-        try:
-            return self._fingerprint_differs(old, new, name)
-        except NotInitialized:
-            return False  # The environment has no state, so nothing is deployed either.
-        except NylError:
-            return True
-
-    def _fingerprint_differs(self, old: PreparedEnvironment, new: PreparedEnvironment, name: str) -> bool:
-        """Evaluate both sides with the last deployed values of the unit's references and promotions."""
-        unit = new.units[name]
-        deployed: Mapping[str, Any] = {}
-        if unit.references or unit.promotions:
-            snapshot = self._invocation.states.store(new.environment).read(cached=True)
-            if name not in snapshot.desired:
-                return False  # Nothing is deployed that could change, and there are no values to plan with.
-            deployed = _deployed_values(unit, snapshot)
-        values = _with_placeholders(unit, deployed)
-        uses_placeholder = values != deployed
-        if uses_placeholder and not _is_publication(unit):
-            return True  # Given a placeholder, its `fingerprint` command could read other files than in a run.
-        before, after = (fingerprint_of(self._invocation, each, name, values) for each in (old, new))
-        return before != after
 
 
 def with_unplanned_promotions(workspace: Workspace, report: Report, base: str) -> Report:

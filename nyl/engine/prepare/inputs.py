@@ -110,20 +110,20 @@ class InputReader:
         problems = Problems()
         selections: dict[str, InputSelection] = {}
         all_units = list(units)
-        for unit in all_units:
-            checked = unit.unit
+        for declared in all_units:
+            checked = declared.unit
             try:
-                selections[checked.name] = select_inputs(checked, unit.inputs, unit.contents, self.tree)
+                selections[checked.name] = select_inputs(checked, declared.inputs, declared.contents, self.tree)
             except NylError as error:
                 problems.add(checked.located(error))
         problems.raise_any()
         digests = self._digests(all_units, selections)
         result = {}
-        for unit in all_units:
-            checked = unit.unit
+        for declared in all_units:
+            checked = declared.unit
             try:
-                inputs = _unit_inputs(unit, selections[checked.name], digests)
-                filtered = {source: self.tree(content).filtered for source, content in unit.contents.items()}
+                inputs = _unit_inputs(declared, selections[checked.name], digests)
+                filtered = {source: self.tree(content).filtered for source, content in declared.contents.items()}
                 result[checked.name] = replace(inputs, filtered=filtered)
             except NylError as error:
                 problems.add(checked.located(error))
@@ -142,9 +142,9 @@ class InputReader:
     ) -> dict[str, str | None]:
         """Return SHA-256 digests by blob ID, with None for Git LFS pointers."""
         owners = {
-            file.oid: unit.contents[source].repository
-            for unit in units
-            for source, file in selections[unit.unit.name].files
+            file.oid: declared.contents[source].repository
+            for declared in units
+            for source, file in selections[declared.unit.name].files
             if not file.submodule
         }
         known = self._cached_digests.get_many(owners)
@@ -175,15 +175,14 @@ def select_inputs(
             found.update((file.path, file) for file in matched)
 
     # The `discover` hook receives the matches in the source that it searches, and those in the source commit.
-    def declared(source: str) -> DeclaredSource:
+    def matches_in(source: str) -> DeclaredSource:
         content = contents[source]
         excluded = _excluded_paths(content, globs=paths_by_glob[source])
         return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
 
     def discover(files: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
-        searched_source = declared(files.source)
-        project = declared(MAIN)
-        _add_discovered(selection, unit, files, contents, found=hook(searched_source, project))
+        discovered = hook(matches_in(files.source), matches_in(MAIN))
+        _add_discovered(selection, unit, files, contents, discovered)
 
     for files in inputs.files:
         if files.discover is not None:
@@ -197,23 +196,23 @@ def check_lfs_inputs(unit: CheckedUnit, selection: InputSelection, tree: SourceT
     Like `InputReader.read`, it raises NYL-SOURCE-INPUT for such a file, but only warns about a `possible` one.
     """
     candidates = set(tree.filtered.lfs_files if tree.filtered else ())
-    files = [(source, file.path) for source, file in selection.files if file.path in candidates]
-    is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in files}, is_pointer)
+    paths = [(source, file.path) for source, file in selection.files if file.path in candidates]
+    is_lfs_pointer = tree.parse("lfs-pointer/1", {path for _, path in paths}, is_pointer)
     return [
-        _raise_or_warn_about_lfs(unit, selection, source, path) for source, path in files if is_lfs_pointer.get(path)
+        _raise_or_warn_about_lfs(unit, selection, source, path) for source, path in paths if is_lfs_pointer.get(path)
     ]
 
 
 def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Iterator[Diagnostic]:
     """Warn about globs that could match inside a submodule that is not an input."""
-    for unit in units:
-        for files in unit.inputs.files:
+    for declared in units:
+        for files in declared.inputs.files:
             fix = (
                 "add the submodule's path to `spec.files`, or exclude it with a leading `!`"
                 if files.submodules
                 else "commit those files directly to this repository, or narrow the path to exclude the submodule"
             )
-            for glob, missed in _skipped_submodules(files, unit.contents[files.source]):
+            for glob, missed in _skipped_submodules(files, declared.contents[files.source]):
                 yield Diagnostic(
                     Code.SOURCE_INPUT,
                     f"The input path {glob} skips {', '.join(missed)}: changes in the submodule do not run the unit "
@@ -221,72 +220,34 @@ def submodule_warnings(environment: str, units: Iterable[UnitContents]) -> Itera
                     fix,
                     Severity.WARNING,
                     environment,
-                    unit.unit.name,
-                    unit.unit.rendered.location,
+                    declared.unit.name,
+                    declared.unit.rendered.location,
                 )
 
 
-def worktree_source_tree(workspace: Workspace) -> SourceTree:
-    """Return the tracked and untracked files of the whole repository, without ignored ones. Writes no Git objects."""
-    entries = dict(workspace.listing(workspace.head).items()) if workspace.head else {}
-    on_disk: dict[str, Path] = {}
-    for path in worktree_changes(workspace.repository):
-        entries.pop(path, None)
-        file = workspace.root / path
-        with suppress(OSError):  # deleted, unreadable, or a nested repository
-            # The file may have no blob, so a digest stands in for its ID. A listing requires IDs of equal length.
-            oid = hashlib.sha256(_read_as_blob(file)).hexdigest()[: len(workspace.repository.null_oid)]
-            entries[path] = TreeEntry(_SYMLINK_MODE if file.is_symlink() else _REGULAR_FILE_MODE, oid)
-            on_disk[oid] = file
-
-    def read_blobs(oids: Iterable[str]) -> dict[str, bytes]:
-        wanted = set(oids)
-        committed = workspace.objects.read_many(wanted - on_disk.keys())
-        return committed | {oid: _read_as_blob(on_disk[oid]) for oid in wanted & on_disk.keys()}
-
-    head = workspace.head
-    filtered = FilteredFiles(workspace.repository, workspace.objects, workspace.listing(head)) if head else None
-    listing = _as_listing(entries)
-    # Uncommitted files may be decrypted, so the results of analyzing them must not be cached on disk.
-    uncacheable = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
-    return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=uncacheable)
-
-
-def _as_listing(entries: Mapping[str, TreeEntry]) -> TreeListing:
-    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
-    return TreeListing(os.fsencode("".join(records)))
-
-
-def _may_be_decrypted(workspace: Workspace, uncommitted: Iterable[Path]) -> bool:
-    """Return whether the committed or uncommitted attributes assign a Git filter to any file."""
-    attributes = attribute_files(workspace.objects, workspace.listing(workspace.head)) if workspace.head else {}
-    attributes |= {str(file): _read_as_blob(file) for file in uncommitted if file.name == ATTRIBUTES_FILE}
-    return may_filter(workspace.repository, attributes)
-
-
-def _unit_inputs(unit: UnitContents, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
+def _unit_inputs(declared: UnitContents, selection: InputSelection, digests: Mapping[str, str | None]) -> UnitInputs:
     """Combine the selected files with their digests. Raises NYL-SOURCE-INPUT for a required Git LFS pointer."""
-    files = []
+    hashed_files = []
     warnings = list(selection.warnings)
-    paths: dict[str, list[str]] = {source: [] for source in unit.contents}
+    paths: dict[str, list[str]] = {source: [] for source in declared.contents}
     for source, file in selection.ignore_files:
         paths[source].append(file.path)
     for source, file in selection.files:
         digest = digest_bytes(f"submodule {file.oid}".encode()) if file.submodule else digests[file.oid]
         if digest is None:
-            warnings.append(_raise_or_warn_about_lfs(unit.unit, selection, source, file.path))
+            warnings.append(_raise_or_warn_about_lfs(declared.unit, selection, source, file.path))
             continue
         if file.symlink:
             # Distinguish a symlink from a regular file that contains the same bytes.
             digest = digest_bytes(f"symlink {digest}".encode())
         is_unused = (source, file.path) in selection.unused
-        files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
+        hashed_files.append(InputFile(file.name, digest, file.executable, source, unused=is_unused))
         # A clone has the unused files anyway, whereas a private checkout must list them.
         if selection.is_private or not is_unused:
             paths[source].append(file.path)
-    rendered = unit.unit.rendered
+    rendered = declared.unit.rendered
     variable_names = tuple(sorted({*rendered.passthrough, *rendered.secrets}))
-    record = InputRecord(tuple(files), unit.records, variables=variable_names)
+    record = InputRecord(tuple(hashed_files), declared.records, variables=variable_names)
     return UnitInputs(
         record,
         paths={source: tuple(selected) for source, selected in paths.items()},
@@ -430,6 +391,44 @@ def _skipped_submodules(files: InputFiles, content: Content) -> Iterator[tuple[s
     for glob in files.globs:
         if missed := [path for path in content.reached_submodules(glob) if path not in selected_or_excluded]:
             yield glob, missed
+
+
+def worktree_source_tree(workspace: Workspace) -> SourceTree:
+    """Return the tracked and untracked files of the whole repository, without ignored ones. Writes no Git objects."""
+    entries = dict(workspace.listing(workspace.head).items()) if workspace.head else {}
+    on_disk: dict[str, Path] = {}
+    for path in worktree_changes(workspace.repository):
+        entries.pop(path, None)
+        file = workspace.root / path
+        with suppress(OSError):  # deleted, unreadable, or a nested repository
+            # The file may have no blob, so a digest stands in for its ID. A listing requires IDs of equal length.
+            oid = hashlib.sha256(_read_as_blob(file)).hexdigest()[: len(workspace.repository.null_oid)]
+            entries[path] = TreeEntry(_SYMLINK_MODE if file.is_symlink() else _REGULAR_FILE_MODE, oid)
+            on_disk[oid] = file
+
+    def read_blobs(oids: Iterable[str]) -> dict[str, bytes]:
+        wanted = set(oids)
+        committed = workspace.objects.read_many(wanted - on_disk.keys())
+        return committed | {oid: _read_as_blob(on_disk[oid]) for oid in wanted & on_disk.keys()}
+
+    head = workspace.head
+    filtered = FilteredFiles(workspace.repository, workspace.objects, workspace.listing(head)) if head else None
+    listing = _as_listing(entries)
+    # Uncommitted files may be decrypted, so the results of analyzing them must not be cached on disk.
+    uncacheable = on_disk.keys() if on_disk and _may_be_decrypted(workspace, on_disk.values()) else ()
+    return SourceTree(listing, read_blobs, workspace.cache, filtered=filtered, private_blobs=uncacheable)
+
+
+def _as_listing(entries: Mapping[str, TreeEntry]) -> TreeListing:
+    records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
+    return TreeListing(os.fsencode("".join(records)))
+
+
+def _may_be_decrypted(workspace: Workspace, uncommitted: Iterable[Path]) -> bool:
+    """Return whether the committed or uncommitted attributes assign a Git filter to any file."""
+    attributes = attribute_files(workspace.objects, workspace.listing(workspace.head)) if workspace.head else {}
+    attributes |= {str(file): _read_as_blob(file) for file in uncommitted if file.name == ATTRIBUTES_FILE}
+    return may_filter(workspace.repository, attributes)
 
 
 def _read_as_blob(file: Path) -> bytes:

@@ -109,7 +109,7 @@ class ProjectCheck:
         *,
         infers: bool = True,
     ) -> None:
-        self._infers = infers
+        self._infers_resource_dependencies = infers
         self._tree = tree
         self._workspace = workspace
         self._repository = repository
@@ -229,7 +229,7 @@ class ProjectCheck:
             return rendering
         if requires_directories(rendering, self._driver_of):
             rendering = self._directory_edges.add(environment, rendering)
-        if self._infers and analyzes_sources(rendering.units.values(), self._driver_of):
+        if self._infers_resource_dependencies and analyzes_sources(rendering.units.values(), self._driver_of):
             rendering = self._resource_edges.add(environment, rendering)
         return rendering
 
@@ -257,6 +257,29 @@ class ProjectCheck:
         return {**dict.fromkeys(rendering.broken), **rendering.units}
 
 
+def _pipeline_errors(project: Project, environment: Environment) -> Iterator[NylError]:
+    """If nyl.toml groups environments with `[github.pipelines]`, require a declared one to be in exactly one group.
+
+    Otherwise, a mistyped label could let it deploy without waiting for its staging environment.
+    """
+    pipelines = project.config.github.pipelines
+    found = matching_pipelines(pipelines, environment)
+    if not pipelines or len(found) == 1 or environment.is_preview:
+        return
+    setting = f"`[github.pipelines]` in {project.config.file}"
+    if found:
+        message = f"Environment {environment.name} is in several pipelines: {enumerated(found)}."
+        fix = f"change {setting} so that only one entry matches it"
+    else:
+        message = f"Environment {environment.name} is in no pipeline."
+        fix = f"correct its name or labels, or add it to an entry of {setting}"
+    yield NylError(Code.CONFIG_INVALID, message, fix, environment=environment.name, location=environment.location)
+
+
+def _producer_environments(environment: Environment, units: Mapping[str, CheckedUnit]) -> frozenset[str]:
+    return environment_dependencies(units.values()) - {environment.name}
+
+
 def tree_problems(project: Project, repository: Repository, tree: WholeTree | None = None) -> tuple[Diagnostic, ...]:
     """Return the errors in a project's Kubernetes resources that can be found statically."""
     if project.kubernetes.is_empty:
@@ -264,6 +287,20 @@ def tree_problems(project: Project, repository: Repository, tree: WholeTree | No
     from nyl.kubernetes.declared.validation import kubernetes_problems
 
     return (*kubernetes_problems(project, own_place(repository), tree), *_state_branch_errors(project, repository))
+
+
+def _state_branch_errors(project: Project, repository: Repository) -> Iterator[Diagnostic]:
+    """Yield an error for each target that publishes to a state branch."""
+    from nyl.engine.prepare.state_refs import StateBranches
+    from nyl.kubernetes.declared.declarations import declared_target
+
+    branches = StateBranches.of(project.environments.values(), repository)
+    for name in project.kubernetes.target_names():
+        with suppress(NylError):  # `kubernetes_problems` reports invalid targets
+            target = declared_target(project, name)
+            refusal = branches.refusal(target.publication.repository, target.publication.revision)
+            if refusal is not None:
+                yield refusal.at(target.location, "publication.revision").diagnostic
 
 
 def declared_claimants(
@@ -301,8 +338,8 @@ def _claimant(
         # A source field with its own revision reads another commit, whose files are not in `tree`.
         fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
         paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in fields}
-        for files, path in paths.values():
-            content_digest = digest(sorted(entry.oid for _, entry in files.entries.under(path)))
+        for source_tree, path in paths.values():
+            content_digest = digest(sorted(entry.oid for _, entry in source_tree.entries.under(path)))
             source_identities |= {path, content_digest}
         source = ClaimSource(paths, project=lambda: project, project_directory=lambda: (tree(), directory))
         claims = static_claims(unit, driver, source)
@@ -414,43 +451,6 @@ def source_errors(project: Project, environment: Environment) -> Iterator[NylErr
         problem = f"refers to PromotionPath {name}, which leads to {path.to_environment}."
     fix = suggest(name, incoming, f"PromotionPath to {environment.name}")
     yield _error(project, environment, "/source/fromPromotion/path", problem, fix).about(environment=environment.name)
-
-
-def _pipeline_errors(project: Project, environment: Environment) -> Iterator[NylError]:
-    """If nyl.toml groups environments with `[github.pipelines]`, require a declared one to be in exactly one group.
-
-    Otherwise, a mistyped label could let it deploy without waiting for its staging environment.
-    """
-    pipelines = project.config.github.pipelines
-    found = matching_pipelines(pipelines, environment)
-    if not pipelines or len(found) == 1 or environment.is_preview:
-        return
-    setting = f"`[github.pipelines]` in {project.config.file}"
-    if found:
-        message = f"Environment {environment.name} is in several pipelines: {enumerated(found)}."
-        fix = f"change {setting} so that only one entry matches it"
-    else:
-        message = f"Environment {environment.name} is in no pipeline."
-        fix = f"correct its name or labels, or add it to an entry of {setting}"
-    yield NylError(Code.CONFIG_INVALID, message, fix, environment=environment.name, location=environment.location)
-
-
-def _producer_environments(environment: Environment, units: Mapping[str, CheckedUnit]) -> frozenset[str]:
-    return environment_dependencies(units.values()) - {environment.name}
-
-
-def _state_branch_errors(project: Project, repository: Repository) -> Iterator[Diagnostic]:
-    """Yield an error for each target that publishes to a state branch."""
-    from nyl.engine.prepare.state_refs import StateBranches
-    from nyl.kubernetes.declared.declarations import declared_target
-
-    branches = StateBranches.of(project.environments.values(), repository)
-    for name in project.kubernetes.target_names():
-        with suppress(NylError):  # `kubernetes_problems` reports invalid targets
-            target = declared_target(project, name)
-            refusal = branches.refusal(target.publication.repository, target.publication.revision)
-            if refusal is not None:
-                yield refusal.at(target.location, "publication.revision").diagnostic
 
 
 def _error(

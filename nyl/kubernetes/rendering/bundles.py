@@ -26,7 +26,7 @@ from nyl.project.parsing.values import (
 )
 from nyl.project.resources import KUBERNETES, RELEASES, RESOURCES, UNITS
 
-_CONTROL = frozenset({RESOURCES, UNITS, KUBERNETES})
+_NYL_API_VERSIONS = frozenset({RESOURCES, UNITS, KUBERNETES})
 """API versions of nyl resources that can share a file with a Release but are not part of its bundle."""
 
 
@@ -72,7 +72,9 @@ def read_spec(release: ReleaseDocument, rendered: RawDocument, text: BundleText)
     for problem in value_problems(value, text.file, lines, resource_schema("Release")):
         problems.add(problem)
     problems.raise_any()
-    for problem in _changes(release, value, ValidatedResource(f"Release {release.name}", text.file, lines.line_of)):
+    for problem in _change_errors(
+        release, value, ValidatedResource(f"Release {release.name}", text.file, lines.line_of)
+    ):
         problems.add(problem)
     problems.raise_any()
     spec = value.get("spec") or {}
@@ -96,7 +98,9 @@ class _TemplateLines(DocumentLines):
         return self._text.line_of(super().line_of(pointer))
 
 
-def _changes(release: ReleaseDocument, value: Mapping[str, Any], subject: ValidatedResource) -> Iterator[NylError]:
+def _change_errors(
+    release: ReleaseDocument, value: Mapping[str, Any], subject: ValidatedResource
+) -> Iterator[NylError]:
     fix = "use a literal value, and put target-specific settings in the target's values or bindings"
     if value["metadata"] != release.document["metadata"]:
         sentence = "must not be changed by a template."
@@ -169,8 +173,8 @@ class _Reader:
 
     def _render(self, file: str, content: bytes, *, is_raw: bool = False) -> BundleText:
         self.sources[file] = hashlib.sha256(content).hexdigest()
-        source = _without_control(decode(content, file))
-        text = BundleText(file, source, source, None) if is_raw else self._templates.render(source, file)
+        source = _without_nyl_resources(decode(content, file))
+        text = BundleText(file, source, text=source, context=None) if is_raw else self._templates.render(source, file)
         self.warnings += text.check_values()
         return text
 
@@ -190,12 +194,14 @@ class _Reader:
                 )
 
 
-def _without_control(text: str) -> str:
+def _without_nyl_resources(text: str) -> str:
     """Blank out other nyl resources, whose templates use different variables."""
     if "gitops.nyl/v1" not in text:
         return text
     documents = split_documents(text)
-    return _blank_out(text, [item for item in documents if item.api_version() in _CONTROL and not is_release(item)])
+    return _blank_out(
+        text, [item for item in documents if item.api_version() in _NYL_API_VERSIONS and not is_release(item)]
+    )
 
 
 def _blank_out(text: str, documents: Iterable[RawDocument]) -> str:

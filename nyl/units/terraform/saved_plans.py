@@ -22,12 +22,12 @@ _NEUTRAL_OPTIONS = frozenset(
 )
 """The options that do not affect how a plan is printed, as `-show-sensitive` and `-json` do."""
 _LOG_LEVELS = ("TF_LOG", "TF_LOG_CORE", "TF_LOG_PROVIDER")
-_START = re.compile(
+_CHANGES_START = re.compile(
     rb"^\n(?:(?:Terraform|OpenTofu) (?:used the selected providers|will (?:perform|invoke) the following)"
     rb"|Note: (?:Objects have changed outside|This is a partial plan)|Changes to Outputs:|Plan: \d)",
     re.MULTILINE,
 )
-_END = re.compile(rb"^(?:\nWarning: |\nWarnings:$|Releasing state lock\.)", re.MULTILINE)
+_CHANGES_END = re.compile(rb"^(?:\nWarning: |\nWarnings:$|Releasing state lock\.)", re.MULTILINE)
 """Values in a plan are indented, so they cannot match."""
 
 
@@ -88,18 +88,18 @@ def can_hold_output(workdir: Workdir) -> bool:
     A debug log is not held back, because it is needed most when the plan never ends.
     """
     variables = workdir.context.variables
-    logs = any(map(variables.get, _LOG_LEVELS)) and not variables.get("TF_LOG_PATH")
-    return _has_usual_format(workdir) and not logs
+    prints_debug_log = any(map(variables.get, _LOG_LEVELS)) and not variables.get("TF_LOG_PATH")
+    return _has_usual_format(workdir) and not prints_debug_log
 
 
 def printed_changes(workdir: Workdir, output: bytes) -> bytes | None:
     """Return the part of the output of `plan` that `show` would print, or None if the two may differ."""
     if not _has_usual_format(workdir):
         return None
-    start = _START.search(output)
+    start = _CHANGES_START.search(output)
     if start is None:
         return None
-    end = _END.search(output, start.end())
+    end = _CHANGES_END.search(output, start.end())
     return output[start.start() : end.start() if end else None]
 
 
