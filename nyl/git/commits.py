@@ -60,6 +60,7 @@ class CommitWriter:
         if result.code != 0 or len(ids) != len(specs):
             self._remove_crash_reports()
             raise command_failed(command, result)
+        # fast-import has written unsigned commits. Replace those that need a signature with signed copies.
         signing = self._repository.signing
         for index, spec in enumerate(specs):
             if signing.is_required or (not spec.is_temporary and signing.is_requested()):
@@ -81,7 +82,8 @@ class CommitWriter:
             on_slow=lambda: repository.on_wait("waiting for the commit signer"),
         )
         if result.code != 0:
-            signing.is_required = False  # The run still has to save its results and release the lease.
+            # Stop signing temporary commits, because the run still has to save its results and release the lease.
+            signing.is_required = False
             raise NylError(
                 Code.GIT_FAILED,
                 f"Cannot sign a commit: {result.stderr}",

@@ -1,6 +1,7 @@
 """Discover a Git repository, identify its remote, and run commands in it.
 
-A signer may wait for a passphrase or a hardware key, so Git's `commit.gpgSign` alone never makes nyl sign a commit.
+`Repository.discover` finds the project's repository. `open_bare` opens a *mirror*, which is nyl's bare copy of another
+repository, such as a submodule. Both start Git through a `Gateway`, which fixes its environment variables.
 """
 
 import os
@@ -21,9 +22,11 @@ from nyl.git.config import GitConfig, Identity, comparable_url, is_relative, par
 from nyl.git.process import Gateway, GitCalls, GitResult, WaitNotice, command_failed
 
 _WORD_WITH_SLASH = re.compile(r"\S*/\S*")
+"""A ref or URL in a rejection, such as `nyl/signing/desired`. `demands_signature` ignores the words in it."""
 _MENTIONS_SIGNING = re.compile(
     r"\b((un)?sign(ed|ing|atures?)?(?![- ]off)|gpg(sig)?|unverified commits?)\b", re.IGNORECASE
 )
+"""Matches "commits must be signed", but not "Signed-off-by"."""
 
 _ABSOLUTE_PATHS = "--path-format=absolute"
 _OID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
@@ -35,7 +38,11 @@ USUAL_BRANCHES = ("main", "master")
 
 
 class Signing(Struct):
-    """One repository's signing policy. Mirrors use the project's Git configuration and directory."""
+    """Decides whether nyl signs its commits: if nyl.toml requests it, or after the remote has rejected an unsigned one.
+
+    Git's `commit.gpgSign` alone is not enough, because a signer may wait for a passphrase or a hardware key. Mirrors
+    use the project's Git configuration and directory.
+    """
 
     config: Callable[[], GitConfig]
     directory: Path
@@ -59,6 +66,8 @@ class Signing(Struct):
 
 
 class _Places(Struct, frozen=True):
+    """A repository's directories and object format, as `git rev-parse` reports them."""
+
     git_dir: Path
     common_dir: Path
     object_format: str
@@ -108,11 +117,14 @@ class Repository:
         return cls(_Places(git_dir, git_dir, object_format, None), gateway, clock, on_wait)
 
     def with_gitpython(self) -> "Repository":
-        """Return a copy that runs its commands through GitPython."""
+        """Return a copy that runs its commands through GitPython. It is slow to import, so only mirrors use it."""
         return self._with_gateway(self.gateway.with_gitpython())
 
     def with_deadline(self, deadline: float) -> "Repository":
-        """Return a copy whose transfers, and those of its mirrors, have one attempt that ends at a `time.monotonic`."""
+        """Return a copy whose network commands are not retried, and stop when `time.monotonic()` reaches `deadline`.
+
+        The deadline also applies to the mirrors that are opened from the copy.
+        """
         return self._with_gateway(replace(self.gateway, deadline=deadline))
 
     def _with_gateway(self, gateway: Gateway) -> "Repository":
@@ -267,7 +279,7 @@ def remote_name(repository: Repository) -> str | None:
 
 
 def own_place(repository: Repository) -> str:
-    """Return the absolute URL of the project's remote, or the Git directory if there is none."""
+    """Identify the project's repository by its remote's absolute URL, or by its Git directory if it has no remote."""
     url = project_url(repository)
     if url is None:
         return str(repository.common_dir)

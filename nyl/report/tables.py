@@ -1,6 +1,6 @@
 """Text tables. A pipe gets one complete line per row; a terminal gets a layout that fits its width.
 
-rich takes half a second to lay out 1,000 rows, longer than all of `nyl status`, so it only measures non-ASCII text.
+This does not use the tables of the library rich, which take half a second for 1,000 rows, longer than `nyl status`.
 """
 
 import re
@@ -13,7 +13,9 @@ _GAP = "  "
 _MIN_WRAP_WIDTH = 24
 _ID_COLUMNS = frozenset({"LAST RUN", "SOURCE", "OLD", "NEW"})
 _LONG_ID = re.compile(r"^([0-9a-f]{12}|[0-9a-f]{8}-[0-9a-f]{4})[0-9a-f-]{23,}$")
+"""A commit id or a UUID. The group is its abbreviation, such as `0123456789ab` or `01234567-89ab`."""
 _ID_PREFIX = re.compile(r"[0-9a-f]{8}")
+"""In `nyl get states`, the column STATE has commit ids instead of verdicts. They get no color."""
 _VERDICT_COLUMNS = frozenset({"ACTION", "RESULT", "STATE", "FINDING"})
 _COLORS = {
     **dict.fromkeys(("failed", "uncertain", "drifted", "error", "unreadable", "teardown"), "red"),
@@ -34,13 +36,14 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[str]], notes: Sequenc
         lines = ("".join(map(_padded, row, widths)) for row in cells)
         return _joined(lines)
     if sum(widths) - len(_GAP) > limit:
-        # `nyl get runs` keeps full ids, which `nyl recover --accept` needs.
+        # Abbreviate RUN only in a table of units. `nyl get runs` keeps full ids, which `nyl recover --accept` needs.
         lists_units = "UNIT" in headings
         ids = (_ID_COLUMNS | {"RUN"}) if lists_units else _ID_COLUMNS
         is_id = [heading in ids for heading in headings]
         cells = [list(map(_abbreviated, row, is_id)) for row in cells]
         widths = _column_widths(cells)
     if sum(widths[:-1]) + len(headings[-1]) > limit:
+        # Not even the last heading fits, so print one field per line.
         records = ("".join(_field_lines(headings, row, limit)) for row in cells[1:])
         return "\n".join(record + _note(note, 0) for record, note in zip_longest(records, notes, fillvalue=""))
     texts = (_joined(_row_lines(headings, row, widths, limit)) for row in cells)
@@ -69,6 +72,7 @@ def _row_lines(headings: Sequence[str], row: Sequence[str], widths: Sequence[int
     first, *rest = lines
     is_cramped = bool(rest) and room < _MIN_WRAP_WIDTH
     if is_cramped or max(map(display_width, lines)) > room:
+        # Move the last cell below the row, where it has the terminal's width.
         first = ""
         rest = _wrap(row[-1], limit - len(_GAP))
         indent = len(_GAP)
@@ -92,6 +96,7 @@ def _wrap(text: str, limit: int) -> list[str]:
             lines[-1] += f" {word}"
         else:
             lines.append(word)
+    # `inert_lines` escapes a leading `::`, which GitHub Actions would read as a command.
     return inert_lines("\n".join(lines)) or [""]
 
 

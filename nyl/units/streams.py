@@ -1,4 +1,16 @@
-"""Convert a tool's output to masked transcripts, excerpts and log files (`--unit-log-dir`) in bounded memory."""
+"""Mask a tool's output as it arrives, and show, shorten or log it in bounded memory.
+
+A stream receives chunks of bytes through `feed`, and then `close`. Choose one by the kind of output:
+
+* `Transcript` turns text for people into lines for a `Sink`. `LastLines` and `UnitLog` (`--unit-log-dir`) are sinks.
+* `TranslatedStream` does the same for machine-readable output, after a driver has translated each line.
+* `MaskedStream` passes on output that another program may read.
+
+A script can hide a token in later output with `echo "::add-mask::$token"`, as in GitHub Actions. That line is an
+`add-mask` *command*, and nyl *registers* its value with the masker.
+
+`Excerpt` and `readable` are for output that is captured instead: the first shortens it, and the second masks it.
+"""
 
 import codecs
 import os
@@ -82,7 +94,10 @@ class LastLines:
         return "\n".join(line[:_TAIL_WIDTH] for line in self._lines)
 
     def mask_again(self, masker: Masker) -> None:
-        """Mask the values that were registered after a line had arrived. Part of a value could not be masked later."""
+        """Mask the values that were registered after a line had arrived.
+
+        Call this before reading `lines` or `text`. They cut long lines, and a value that is cut cannot be masked.
+        """
         self._lines = deque(map(masker.mask_registered, self._lines), maxlen=_TAIL_LINES)
 
 
@@ -334,9 +349,13 @@ class UnitLog:
 
 
 class Excerpt:
-    """A `capture_filter` that keeps the first `limit` bytes, and then up to `limit` bytes of heading lines.
+    """Shortens a tool's captured output. Call it with each chunk, and keep the bytes that it returns.
 
-    It keeps only whole lines, because part of a secret could not be masked. `rest` is the unterminated last line.
+    It keeps the first `limit` bytes. After that it is `truncated`, and keeps only the lines that start with `heading`,
+    up to another `limit` bytes. In a Terraform plan, those are lines such as `  # aws_vpc.main will be created`.
+
+    It keeps only whole lines, because part of a secret could not be masked. Until it is truncated, `rest` has the
+    unterminated last line, which the caller appends at the end.
     """
 
     def __init__(self, limit: int, heading: bytes) -> None:
@@ -344,7 +363,7 @@ class Excerpt:
         self.rest = b""
         self._limit = self._bytes_left = limit
         self._heading = re.compile(rb"\n(%b.*)(?=\n)" % re.escape(heading))
-        self._unscanned = b"\n"
+        self._unscanned = b"\n"  # the incomplete line after truncation, with the newline that `_heading` requires
 
     def __call__(self, chunk: bytes) -> bytes:
         """Return the part of the next chunk to keep."""
@@ -385,5 +404,6 @@ def _open(path: Path) -> int:
     return descriptor
 
 
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
+# Import paths of earlier releases, such as `nyl.units.streams.excerpts`, are redirected to this module. Python attempts
+# such an import only if this module looks like a package, which requires `__path__`.
 __path__: list[str] = []

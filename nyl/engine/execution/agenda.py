@@ -177,7 +177,7 @@ class Agenda(Protocol):
         """
 
     def converges(self, name: str) -> bool:
-        """Return whether a ready unit is safe to run again after a crash. The scheduler does not call this."""
+        """Return whether a ready unit is safe to run again after a crash. nyl itself does not call this."""
 
     def begin(self, name: str) -> Started:
         """Return a unit's start record and the function to call after the record is pushed."""

@@ -9,7 +9,8 @@ id, or to `ABSENT` if the state does not exist.
 * `probe_claims` runs before a preview's unit starts, to keep the unit from adopting existing resources. If reading
   fails, it returns the failure of that unit.
 
-Neither decides anything. The run's `ClaimGuard` checks the claims that they return.
+Both plan through `UnitExecutor.work`, which prepares the unit's checkouts and calls a function with the driver's
+context. Neither decides anything. The run's `ClaimGuard` checks the claims that they return.
 """
 
 from collections.abc import Mapping
@@ -110,9 +111,12 @@ def probe_claims(
 ) -> Claims | Failed:
     """Read the claims of a preview's unit that has applied nothing yet. Return {} if it needs no probe or has none.
 
-    A Terraform state without resources counts as `ABSENT`, and the unit's start record then reserves it. The guard
-    refuses a state with resources, unless an earlier start record has reserved it. A reservation therefore shows that
-    the state's resources are the preview's own, even after a killed run.
+    The run's `ClaimGuard` then handles the unit's Terraform state in one of three ways:
+
+    * If it has no resources, it counts as `ABSENT`, and the unit's start record reserves it.
+    * If it has resources and an earlier start record reserved it, the preview created them, as in a run that was
+      killed. The unit may continue.
+    * If it has resources and no reservation, the claim is refused.
     """
     from nyl.units.execution import plan
 
@@ -137,7 +141,7 @@ def probe_claims(
             return found[0]
         return outcome if isinstance(outcome, Failed) else {}
 
-    # A new guard does not know the unit, so the probe neither checks nor reserves a claim.
+    # Unlike the run's guard, a new one does not know the unit, so the probe neither checks nor reserves a claim.
     empty_guard = ClaimGuard(executor.invocation.states, executor.recorded)
     prober = replace(executor, claims=empty_guard, warnings=[])
     checkouts = plan_checkouts(prepared.contents[name], prepared.inputs[name])

@@ -51,7 +51,11 @@ _PLACEHOLDER = "unknown"
 
 
 class UnitChanges:
-    """Compares the units at a pull request's `commit` with those at its `base`. Each `_find_x` is cached as `_x`."""
+    """Compares the units at a pull request's `commit` with those at its `base`.
+
+    `affected_units` finds the units that may have to run. `changed_only_in` compares the edits themselves between
+    stages. Both start from `_old_and_new` and `_edited_units`, which cache the results of the `_find_` methods.
+    """
 
     def __init__(self, invocation: Invocation, base: str, commit: str) -> None:
         self._invocation = invocation
@@ -151,11 +155,13 @@ class UnitChanges:
         return changed
 
     def _edits(self, environment: str, name: str) -> UnitEdits:
-        """Describe a unit's edits as sets, so that the edits in another environment can be subtracted.
+        """Describe a unit's edits as two sets: `declared` for its spec and files, and `rendered` for its manifests.
 
-        The set `declared` covers the spec and the files, as in `{"edited", "/size"}`, and `rendered` covers the
-        manifests. A field is listed without its value, so an edited template gives the same set in `dev` and `prod`,
-        whatever sizes it computes. This runs no `fingerprint` command, which may need the environment's credentials.
+        For example, `declared` is `{"edited", "/size"}` in `prod` and empty in `dev`. `has_unplanned_edits` subtracts
+        the sets, and finds that the plan of `dev` does not show the new size. A field is listed without its value, so
+        an edited template gives the same set in both stages, whatever sizes it computes.
+
+        This runs no `fingerprint` command, which may need the environment's credentials.
         """
         old, new = self._old_and_new(environment)
         is_edited = name in self._edited_units(environment)

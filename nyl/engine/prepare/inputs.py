@@ -2,13 +2,14 @@
 
 A *source* is a commit from which a unit reads files. The run's source commit has the key MAIN. A spec field such as
 `source: {path: vpc, revision: v1}` adds another, whose key is the field's JSON pointer, `/source`. A unit's data passes
-through these types:
+through three stages:
 
-1. `Inputs` is the driver's declaration. Each of its `InputFiles` is a list of globs in one source.
-2. `UnitContents` adds each source's commit and file listing, as a `Content`.
-3. `select_inputs` matches the globs, and lets the driver *discover* further files, such as a local module that
-   `main.tf` calls. The driver reads them through a `SourceTree`. The result is an `InputSelection`.
-4. `InputReader.read`, which calls `select_inputs`, hashes the files and returns `UnitInputs`.
+1. Declared (`UnitContents`): the driver's `Inputs` list globs such as `vpc/*.tf`, in groups called `InputFiles`. Each
+   group applies to one source, whose commit and file listing are a `Content`.
+2. Selected (`InputSelection`): `select_inputs` matches the globs, and lets the driver *discover* further files, such
+   as a local module that `main.tf` calls. A discovered file is *required* if the unit reads it, and *possible* if the
+   unit may read it.
+3. Hashed (`UnitInputs`): `InputReader.read` calls `select_inputs`, and adds each file's digest.
 
 Commands that analyze uncommitted files read them through `worktree_source_tree`.
 """
@@ -51,9 +52,9 @@ class InputSelection(Struct):
     ignore_files: list[tuple[str, MatchedFile]] = []
     """Files such as .dockerignore, with their sources. They are checked out even if they are not in `by_source`."""
     possible: set[tuple[str, str]] = field(default_factory=set)
-    """The sources and paths of discovered files that the unit does not necessarily read."""
+    """The sources and paths of the possible files. A problem with one of them is a warning, not an error."""
     is_private: bool = False
-    """Whether the unit gets checkouts of only these files, instead of clones."""
+    """Whether the unit gets *private* checkouts, which contain only these files, instead of complete clones."""
     warnings: list[Diagnostic] = []
     unused: set[tuple[str, str]] = field(default_factory=set)
     """The sources and paths of matched files that cannot affect the unit. They are recorded, but are not in the key."""
@@ -174,18 +175,19 @@ def select_inputs(
             paths_by_glob[files.source][glob] = tuple(file.path for file in matched)
             found.update((file.path, file) for file in matched)
 
-    # The `discover` hook receives the matches in the source that it searches, and those in the source commit.
     def matches_in(source: str) -> DeclaredSource:
         content = contents[source]
         excluded = _excluded_paths(content, globs=paths_by_glob[source])
         return DeclaredSource(tree_of(content), content.folder, paths_by_glob[source], excluded)
 
     def discover(files: InputFiles, hook: Callable[[DeclaredSource, DeclaredSource], DiscoveredInputs]) -> None:
+        # The driver's hook receives the matches in the source that it searches, and those in the source commit.
         discovered = hook(matches_in(files.source), matches_in(MAIN))
         _add_discovered(selection, unit, files, contents, discovered)
 
     for files in inputs.files:
         if files.discover is not None:
+            # `call_driver_hook` reports an exception in the driver's code as NYL-DRIVER-INVALID.
             call_driver_hook(unit.rendered, "the input files", partial(discover, files, files.discover))
     return selection
 

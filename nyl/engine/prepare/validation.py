@@ -1,10 +1,10 @@
 """Check a project's templates, references, PromotionPaths and claims without reading state.
 
-For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. It combines
-three separate checks:
+For example, the pre-push hook rejects a commit in which `app` reads an output that `db` does not declare. The hook
+calls three independent functions:
 
 1. `problems_of` checks each environment's units, and the dependencies and PromotionPaths between environments. It uses
-   `ProjectCheck`, which `nyl validate` calls directly.
+   `ProjectCheck`, which `nyl validate` calls directly. `path_errors` and the functions after it check the paths.
 2. `tree_problems` checks the Kubernetes resources. It imports their packages only if the project has any.
 3. `claim_problems` finds two units that claim one resource, among those that `declared_claimants` lists.
 
@@ -85,8 +85,9 @@ def problems_of(
 class ProjectCheck:
     """Checks environments individually, then the dependencies between them.
 
-    Call `problems` for each environment first. `units`, `unit_count`, `order`, `dependencies` and the checks between
-    environments (`cycle`, `promotions` and `path_warnings`) start from the environments that were checked so far.
+    Call `problems` for each environment first, as `problems_of` does. Then call `cycle` for dependency cycles, and
+    `promotions` and `path_warnings` for the PromotionPaths. These and the other results, such as `units` and `order`,
+    start from the environments that were passed to `problems`.
 
     If `tree` provides the repository's files, drivers derive two more kinds of dependencies from the units' files:
 
@@ -94,8 +95,8 @@ class ProjectCheck:
     * On a resource that a unit reads, as with `terraform_remote_state`. These never cause an error, and `infers=False`
       skips them.
 
-    With `workspace`, files in other revisions and in submodules are fetched for that. Without it they are left out, and
-    `repository` identifies the project's own URL.
+    A unit's files may be in another revision or in a submodule. Pass `workspace` to fetch those. Otherwise they are
+    left out, and `repository` identifies the project's own URL. `folder` is the project's directory in the repository.
     """
 
     def __init__(
@@ -332,9 +333,10 @@ def _claimant(
     project: Project, directory: str, tree: _Tree, environment: str, unit: RenderedUnit, driver: Driver
 ) -> Claimant:
     claims = None
-    # The paths and content digests of the unit's sources. A teardown uses them to recognize a renamed unit.
+    # The path and a content digest of each source directory, such as a Terraform module. A teardown uses them to
+    # recognize a renamed unit.
     source_identities = set[str]()
-    with suppress(NylError):
+    with suppress(NylError):  # An invalid unit's claims stay unknown.
         # A source field with its own revision reads another commit, whose files are not in `tree`.
         fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
         paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in fields}

@@ -1,4 +1,11 @@
-"""Render a Release's bundle: its entry file and includes. Templates must not change metadata or inputs."""
+"""Render a Release's *bundle*: the objects in its files.
+
+For example, the *entry file* `web.yaml` declares a Release with `include: [config/*.yaml]`. `read_bundle` renders that
+file as a template, reads the globs from the rendered Release, and then renders the files that they match.
+
+The Release was already parsed once without rendering, as a `ReleaseDocument`. Its template must not change the
+`metadata` or `spec.inputs` that were found then.
+"""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -31,7 +38,7 @@ _NYL_API_VERSIONS = frozenset({RESOURCES, UNITS, KUBERNETES})
 
 
 class Bundle(Struct, frozen=True):
-    """The objects of a Release before expansion."""
+    """The objects in a Release's files. Those that stand for other objects, such as charts, are not expanded yet."""
 
     spec: ReleaseSpec
     manifests: tuple[Manifest, ...]
@@ -49,7 +56,7 @@ def read_bundle(source: BundleSource, templates: ReleaseTemplates, content: byte
     located in the source files.
     """
     reader = _Reader(source, templates)
-    if not source.has_release:
+    if not source.has_release:  # a plain manifest file
         manifests = reader.included([source.entry_file], set())
         return Bundle(ReleaseSpec(), tuple(manifests), {}, reader.sources, tuple(reader.warnings))
     rendered, text = reader.entry(content)
@@ -122,6 +129,8 @@ def _included_files(includes: Mapping[str, Iterable[str]]) -> list[str]:
 
 
 class _Reader:
+    """Renders the files of one bundle, and collects their hashes in `sources` and their `warnings`."""
+
     def __init__(self, source: BundleSource, templates: ReleaseTemplates) -> None:
         self.sources: dict[str, str] = {}
         self.warnings: list[Diagnostic] = []
@@ -196,7 +205,7 @@ class _Reader:
 
 def _without_nyl_resources(text: str) -> str:
     """Blank out other nyl resources, whose templates use different variables."""
-    if "gitops.nyl/v1" not in text:
+    if "gitops.nyl/v1" not in text:  # All of `_NYL_API_VERSIONS` end with this.
         return text
     documents = split_documents(text)
     return _blank_out(

@@ -1,7 +1,8 @@
 """Turn documents into file changes, and file changes into commits for `CommitWriter` to write.
 
-For example, a transition that records a receipt of `db` becomes `{"observed/units/db.yaml": b"..."}` in
-`observed_files`. `Committer.spec` then adds the message, parents and author. Nothing here writes to the repository.
+A `Transition` has one command's changes to the two state refs: the desired ref and the observed ref. For example,
+`observed_files` turns a new receipt of `db` into `{"observed/units/db.yaml": b"..."}`. `Committer.spec` then adds the
+message, parents and author. Nothing here writes to the repository.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,7 +27,7 @@ FileChanges = dict[str, bytes | None]
 class Committer(Struct, frozen=True):
     """Builds commit specs with one identity and timestamp.
 
-    `lease` and `run` mark theirs as `is_temporary`. Such a commit is signed only if the remote requires it, so that a
+    The commits from `lease` and `run` are `is_temporary`. They are signed only if the remote requires it, so that a
     failing signer cannot prevent a run from saving its results.
     """
 

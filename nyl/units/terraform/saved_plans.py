@@ -1,6 +1,8 @@
-"""Read what `plan` has already produced: the state inside its file, and its text.
+"""Reuse what `terraform plan` has already produced, instead of running further Terraform or OpenTofu commands.
 
-Asking the tool instead takes another command, and every command hashes all providers.
+`read_prior_state` reads the Terraform state from the plan file, which is a ZIP archive, instead of from the backend.
+`printed_changes` takes the plan's text from the command's output, instead of running `terraform show`. Each command
+that is avoided saves time, because Terraform hashes all provider binaries whenever it starts.
 """
 
 import json
@@ -20,15 +22,16 @@ from nyl.units.terraform.workdir import Workdir
 _NEUTRAL_OPTIONS = frozenset(
     ("compact-warnings", "input", "lock", "lock-timeout", "no-color", "parallelism", "refresh", "var", "var-file")
 )
-"""The options that do not affect how a plan is printed, as `-show-sensitive` and `-json` do."""
+"""The options that do not affect how a plan is printed. Others, such as `-show-sensitive` and `-json`, may."""
 _LOG_LEVELS = ("TF_LOG", "TF_LOG_CORE", "TF_LOG_PROVIDER")
 _CHANGES_START = re.compile(
     rb"^\n(?:(?:Terraform|OpenTofu) (?:used the selected providers|will (?:perform|invoke) the following)"
     rb"|Note: (?:Objects have changed outside|This is a partial plan)|Changes to Outputs:|Plan: \d)",
     re.MULTILINE,
 )
+"""The first line of the changes. Progress messages, such as "Refreshing state...", come before it."""
 _CHANGES_END = re.compile(rb"^(?:\nWarning: |\nWarnings:$|Releasing state lock\.)", re.MULTILINE)
-"""Values in a plan are indented, so they cannot match."""
+"""The first message after the changes. A value in a plan cannot match, because values are indented."""
 
 
 class PriorState(Struct, frozen=True):
@@ -53,7 +56,8 @@ def read_prior_state(workdir: Workdir, file: Path) -> PriorState | None:
     """
     try:
         with ZipFile(file) as archive:
-            # Only the refreshed state has the lineage and serial. Only the previous one has the stored values.
+            # `tfstate` is the state after the plan's refresh, and only it has the lineage and serial. `tfstate-prev`
+            # has the values as the backend stores them.
             refreshed, stored = (json.loads(archive.read(name)) for name in ("tfstate", "tfstate-prev"))
         lineage = refreshed["lineage"]
         serial = refreshed["serial"]
@@ -83,9 +87,9 @@ def outputs_of(state: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def can_hold_output(workdir: Workdir) -> bool:
-    """Return whether `plan` can run before the state's sensitive values are known, with its values held back.
+    """Return whether nyl can delay showing the plan's text until it knows the state's sensitive values, to mask them.
 
-    A debug log is not held back, because it is needed most when the plan never ends.
+    It does not delay a debug log, because that is needed most when the plan never ends.
     """
     variables = workdir.context.variables
     prints_debug_log = any(map(variables.get, _LOG_LEVELS)) and not variables.get("TF_LOG_PATH")
