@@ -12,9 +12,9 @@ from nyl.report.tables import table
 from nyl.report.terminal import one_line
 from nyl.report.text import report_text
 
-_SHORT = 12
+_PIPED_ID_LENGTH = 12
 _MAX_NAMES = 5
-_NAMED = (Result.FAILED, Result.UNCERTAIN, Result.EXECUTED, Result.REMOVED)
+_RESULTS_WITH_NAMES = (Result.FAILED, Result.UNCERTAIN, Result.EXECUTED, Result.REMOVED)
 """The results whose units are named, by priority."""
 
 
@@ -22,27 +22,35 @@ def history_text(transitions: Sequence[PastTransition], unit: str | None = None,
     """Return one row per transition, with its results or the result of `unit`. `facts` are for a terminal."""
     if not transitions:
         return "no transitions\n" if facts is None else "no history\n"
-    if facts is not None:
-        # A rollback takes the source commit. The state's commit would be mistaken for it.
-        described = [
-            (
-                (transition.source or "")[:SHORT_ID_LENGTH],
-                time_text(transition.at, facts),
-                person(transition.author),
-                ": ".join(filter(None, (transition.operation, _results(transition, unit)))),
-            )
-            for transition in map(_worded, transitions)
-        ]
-        notes = [commit_title(transition.source or "", facts) for transition in transitions]
-        return table(("SOURCE", "WHEN", "BY", "OPERATION"), described, notes)
+    if facts is None:
+        return _piped_table(transitions, unit)
+    return _terminal_table(transitions, unit, facts)
+
+
+def _terminal_table(transitions: Sequence[PastTransition], unit: str | None, facts: Facts) -> str:
+    # A rollback takes the source commit. The state's commit would be mistaken for it.
+    rows = [
+        (
+            (transition.source or "")[:SHORT_ID_LENGTH],
+            time_text(transition.at, facts),
+            person(transition.author),
+            ": ".join(filter(None, (transition.operation, _results_text(transition, unit)))),
+        )
+        for transition in map(_with_terminal_wording, transitions)
+    ]
+    notes = [commit_title(transition.source or "", facts) for transition in transitions]
+    return table(("SOURCE", "WHEN", "BY", "OPERATION"), rows, notes)
+
+
+def _piped_table(transitions: Sequence[PastTransition], unit: str | None) -> str:
     rows = [
         (
             transition.at.iso_seconds(),
             transition.operation,
             transition.author,
-            (transition.source or "")[:_SHORT],
-            transition.commit[:_SHORT],
-            _results(transition, unit),
+            (transition.source or "")[:_PIPED_ID_LENGTH],
+            transition.commit[:_PIPED_ID_LENGTH],
+            _results_text(transition, unit),
         )
         for transition in transitions
     ]
@@ -56,7 +64,7 @@ def lease_text(report: Report) -> str:
     environment = report.environments[0].environment
     details = report.details
     lines = [_lease_line(environment, details["lease"])]
-    lines += [f"run {run['run']}: {_run_words(run)}" for run in details["runs"]]
+    lines += [f"run {run['run']}: {_run_status(run)}" for run in details["runs"]]
     lines += [f"evidence of run {run}" for run in details["evidence"]]
     lines += [
         f"run {broken['run']} was broken by {broken['by']} at {broken['at']}: {broken['reason']}"
@@ -65,18 +73,19 @@ def lease_text(report: Report) -> str:
     return "".join(f"{one_line(line)}\n" for line in lines)
 
 
-def _worded(transition: PastTransition) -> PastTransition:
+def _with_terminal_wording(transition: PastTransition) -> PastTransition:
     operation = "rollback" if transition.rollback else transition.operation
     results = {unit: result_word(result) for unit, result in transition.results.items()}
     return replace(transition, operation=operation, results=results)
 
 
-def _results(transition: PastTransition, unit: str | None) -> str:
+def _results_text(transition: PastTransition, unit: str | None) -> str:
     if attestation := transition.attestation:
         return f"{attestation.get('unit', 'environment')}/{attestation['name']}={attestation['result']}"
     results = transition.results.get(unit, "") if unit else _named_counts(transition.results)
     for name, policies in (transition.waived or {}).items():
-        results += f"; waived {', '.join(policies)} for {name}" if unit in (None, name) else ""
+        if unit in (None, name):
+            results += f"; waived {', '.join(policies)} for {name}"
     if transition.promotion is None:
         return results
     return f"promotion {transition.promotion}" + (f": {results}" if results else "")
@@ -86,7 +95,7 @@ def _named_counts(results: Mapping[str, str]) -> str:
     """Count the results, and name the first units that failed or ran, such as `1 executed (web), 2 current`."""
     notes = dict[str, str]()
     room = _MAX_NAMES
-    for result in _NAMED:
+    for result in _RESULTS_WITH_NAMES:
         names = [name for name, each in results.items() if each == result]
         if names and room > 0:
             notes[result] = f" ({enumerated(names, room)})"
@@ -103,7 +112,7 @@ def _lease_line(environment: str, lease: Mapping[str, Any] | None) -> str:
     return f"the lease of {environment} is {lease['state']}; its last holder was {who}"
 
 
-def _run_words(run: Mapping[str, Any]) -> str:
+def _run_status(run: Mapping[str, Any]) -> str:
     busy = f", executing {', '.join(run['executing'])}" if run["executing"] else ""
     kept = f", checkpointed {', '.join(run['checkpoints'])}" if run["checkpoints"] else ""
     return f"{run['state']} until {run['deadline']}{busy}{kept}"

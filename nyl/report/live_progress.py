@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from nyl.report.progress_bar import Footer, Frame
 
 _REDRAW_SECONDS = 0.125
-_MAX_BUFFERED = 256 * 1024
+_MAX_BUFFERED_CHARACTERS = 256 * 1024
 """In characters. Beyond this, a tool waits for the terminal."""
 _MAX_HELD_LINES = 2000
 _SHOWN_UNITS = 8
@@ -54,9 +54,9 @@ class LiveProgress:
         self._work = WorkProgress()
         self._log = _Log()
         self._started = clock.monotonic()
-        self._events: list[Event] = []
-        self._buffered = 0
-        self._held = defaultdict[str, deque[UnitOutput]](lambda: deque(maxlen=_MAX_HELD_LINES))
+        self._unwritten_events: list[Event] = []
+        self._buffered_characters = 0
+        self._held_output = defaultdict[str, deque[UnitOutput]](lambda: deque(maxlen=_MAX_HELD_LINES))
         self._warnings: list[str] = []
         self._lock = threading.Lock()
         self._flush_lock = threading.Lock()
@@ -87,14 +87,14 @@ class LiveProgress:
         """Show an event. Thread-safe."""
         with self._lock:
             self._work.note(event, self._clock.monotonic())
-            logged = list(self._logged(event))
-            self._events += logged
-            self._buffered += sum(len(event.line) + 1 for event in logged if isinstance(event, UnitOutput))
-        if self._buffered > _MAX_BUFFERED:
+            logged = list(self._route(event))
+            self._unwritten_events += logged
+            self._buffered_characters += sum(len(event.line) + 1 for event in logged if isinstance(event, UnitOutput))
+        if self._buffered_characters > _MAX_BUFFERED_CHARACTERS:
             with suppress(OSError, ValueError):
                 self._flush()
 
-    def _logged(self, event: Event) -> Iterable[Event]:
+    def _route(self, event: Event) -> Iterable[Event]:
         if message := announced_message(event):
             self._warnings.append(message)
             return ()
@@ -102,10 +102,10 @@ class LiveProgress:
             case UnitOutput() if not self._unit_output:
                 return ()
             case UnitOutput() if event.is_setup or self._holds_output:
-                self._held[_address(event)].append(event)
+                self._held_output[_address(event)].append(event)
                 return ()
             case OutputEnded():
-                held = self._held.pop(_address(event), ())
+                held = self._held_output.pop(_address(event), ())
                 return held if event.failed else ()
             case UnitStarted() | UnitEnded() | UnitOutput() | Step(is_lasting=True):
                 return (event,)
@@ -127,9 +127,9 @@ class LiveProgress:
     def _flush(self) -> None:
         with self._flush_lock:
             with self._lock:
-                events = self._events
-                self._events = []
-                self._buffered = 0
+                events = self._unwritten_events
+                self._unwritten_events = []
+                self._buffered_characters = 0
             with formatting_for(self._stream, self._environ):
                 text = "".join(f"{line}\n" for event in events for line in self._log.lines(event))
             self._has_logged |= bool(text)
@@ -148,24 +148,30 @@ class LiveProgress:
             step = work.step
             warnings = list(dict.fromkeys(self._warnings))
             running = {unit: elapsed(now - since) for unit, since in work.running.items()}
-            latest = {unit: without_colours(held[-1].line).strip() for unit, held in self._held.items()}
-        busy = ["  ".join(filter(None, (unit, running.get(unit), latest.get(unit)))) for unit in {**running, **latest}]
-        more = [f"and {len(busy) - _SHOWN_UNITS} more"] if len(busy) > _SHOWN_UNITS else []
+            last_lines = {unit: without_colours(held[-1].line).strip() for unit, held in self._held_output.items()}
+        unit_rows = []
+        for unit in {**running, **last_lines}:
+            columns = (unit, running.get(unit), last_lines.get(unit))
+            unit_rows.append("  ".join(filter(None, columns)))
+        if len(unit_rows) > _SHOWN_UNITS:
+            unit_rows[_SHOWN_UNITS:] = [f"and {len(unit_rows) - _SHOWN_UNITS} more"]
         waiting = max(total - done - len(running), 0)
         duration = elapsed(now - self._started)
         shows_bar = bool(running or waiting)
         counts = f"{done} of {total} done, {len(running)} running, {waiting} waiting, {duration}"
-        rows = [counts if shows_bar else f"{step} ({duration})", *(f"  {row}" for row in (*busy[:_SHOWN_UNITS], *more))]
+        heading = counts if shows_bar else f"{step} ({duration})"
+        rows = [heading, *(f"  {row}" for row in unit_rows)]
         with formatting_for(self._stream, self._environ):
             rows += (line for message in warnings for line in wrapped(f"warning: {message}", "", "  "))
-        return done, total if shows_bar else 0, list(map(one_line, rows))
+        bar_total = total if shows_bar else 0
+        return done, bar_total, list(map(one_line, rows))
 
 
 class _Log:
     """Formats events. A unit's address heads its output, because a prefix on every line would wrap a diff."""
 
     def __init__(self) -> None:
-        self._speaker = ""
+        self._current_heading = ""
         self._tools = defaultdict[str, ToolLines](ToolLines)
 
     def lines(self, event: Event) -> Iterator[str]:
@@ -173,23 +179,23 @@ class _Log:
         match event:
             case UnitOutput():
                 for line in self._tools[_address(event)].feed(inert_lines(without_colours(event.line)) or [""]):
-                    if self._speaker != _address(event):
+                    if self._current_heading != _address(event):
                         yield colored(one_line(f"{_address(event)}:"), None, bold=True)
-                    self._speaker = _address(event)
+                    self._current_heading = _address(event)
                     yield f"  {line}".rstrip()
             case UnitStarted():
-                self._speaker = _address(event)
-                yield from _headed(_address(event), event_lines(event)[0], None)
+                self._current_heading = _address(event)
+                yield from _with_bold_address(_address(event), event_lines(event)[0], None)
             case UnitEnded():
-                self._speaker = ""
+                self._current_heading = ""
                 self._tools.pop(_address(event), None)
                 # The diagnostic at the end has the whole reason, so only a short one is repeated here.
                 line = event_lines(event)[0]
                 if len(line) > (terminal_width() or len(line)):
                     line = event_lines(replace(event, reason=""))[0]
-                yield from _headed(_address(event), line, verdict_color(event.result.value))
+                yield from _with_bold_address(_address(event), line, verdict_color(event.result.value))
             case _:
-                self._speaker = ""
+                self._current_heading = ""
                 yield from wrapped(event_lines(event)[0], "", "  ")
 
 
@@ -197,6 +203,6 @@ def _address(event: UnitStarted | UnitEnded | UnitOutput | OutputEnded) -> str:
     return f"{event.environment}/{event.unit}"
 
 
-def _headed(address: str, text: str, color: str | None) -> list[str]:
+def _with_bold_address(address: str, text: str, color: str | None) -> list[str]:
     first, *rest = wrapped(text, "", "    ")
     return [first.replace(address, colored(address, color, bold=True), 1), *rest]

@@ -36,7 +36,7 @@ MAIN = ""
 
 _WILDCARDS = frozenset("*?[")
 _GLOB_SYNTAX = _WILDCARDS | {"\\"}
-_BRACKET = re.compile(r"(?<!\\)((?:\\\\)*)\[")
+_UNESCAPED_BRACKET = re.compile(r"(?<!\\)((?:\\\\)*)\[")
 """Matches an opening bracket that is not escaped."""
 _MAX_ALTERNATIVES = 1000
 
@@ -179,7 +179,8 @@ class Content(Struct, frozen=True):
         directory = self.rooted(folder)
         self._check_segments(folder, directory, submodules)
         for submodule in self.entries.submodules:
-            if f"{directory}/".startswith(f"{submodule}/"):
+            is_in_submodule = f"{directory}/".startswith(f"{submodule}/")
+            if is_in_submodule:
                 return (self._matched_file(submodule, folder, submodules),)
         if not any(self.entries.under(directory)):
             raise _input_error(
@@ -220,14 +221,14 @@ class Content(Struct, frozen=True):
 
     def _matching_paths(self, pattern: str) -> Iterator[str]:
         escaped = self._escape_literal_brackets(pattern)
-        is_file_path = pattern in self.entries
-        return self._search_listing(pattern if is_file_path else escaped)
+        is_exact_file_path = pattern in self.entries
+        return self._search_listing(pattern if is_exact_file_path else escaped)
 
     def _escape_literal_brackets(self, pattern: str) -> str:
         """Escape the brackets in each segment that exists as written, as in `pages/[id]`."""
         segments: list[str] = []
         for segment in pattern.split("/"):
-            escaped = _BRACKET.sub(r"\1\\[", segment)
+            escaped = _UNESCAPED_BRACKET.sub(r"\1\\[", segment)
             is_literal = escaped != segment and any(self._search_listing("/".join((*segments, escaped))))
             segments.append(escaped if is_literal else segment)
         return "/".join(segments)

@@ -88,8 +88,8 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
         # A unit that is skipped for `forwardOnly: true` has its own warning.
         if resolution.is_skipped:
             continue
-        condition = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
-        message = f"the rollback skips unit {name}{condition}, because it ran before it was removed"
+        exception = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
+        message = f"the rollback skips unit {name}{exception}, because it ran before it was removed"
         if newer:
             message += f"; if {enumerated(newer)} replaced it, the newer version stays live"
         run = command("reconcile", environment, unit=name, reapply=True, approve=name, reason=REASON)
@@ -101,8 +101,8 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
 
 def _has_run_or_will_run(ledger: Ledger, name: str, resolution: Resolution) -> bool:
     """Return whether a unit has a new result in this run, is ready, or only lacks an approval."""
-    observed_at_start = ledger.restored.get(name, ledger.snapshot.observed.get(name))
-    has_new_result = ledger.observed_of(name) != observed_at_start
+    restored_or_stored = ledger.restored.get(name, ledger.snapshot.observed.get(name))
+    has_new_result = ledger.observed_of(name) != restored_or_stored
     return has_new_result or resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
 
 
@@ -113,7 +113,10 @@ def _newer_units(prepared: PreparedEnvironment, ledger: Ledger) -> tuple[str, ..
     """
     newer = []
     for name, document in sorted(ledger.recorded.items()):
-        if name in prepared.units or not is_owned(document):
+        if name in prepared.units:
+            continue
+        is_removal_recorded = not is_owned(document)
+        if is_removal_recorded:
             continue
         if may_exist(document, ledger.observed_of(name)) and not is_forward_only(document.spec):
             newer.append(name)

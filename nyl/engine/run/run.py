@@ -260,10 +260,10 @@ class Run(ABC):
         """End the run early. `cause` is the error that stopped it, or None if it was cancelled."""
         self._outcome.interruption = cause
         run_ref = self._transaction.store.refs.run(self._transaction.run)
-        end = end_early(session, self._name, run_ref, self._outcome)
-        end = replace(end, continuation=self._continuation)
-        self.ended_early = end.cause
-        return _Finished(conclusion, _NO_COMMITS, end.diagnostics)
+        explanation = end_early(session, self._name, run_ref, self._outcome)
+        explanation = replace(explanation, continuation=self._continuation)
+        self.ended_early = explanation.cause
+        return _Finished(conclusion, _NO_COMMITS, explanation.diagnostics)
 
 
 class EarlyEnd(Struct, frozen=True):

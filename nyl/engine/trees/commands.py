@@ -368,7 +368,8 @@ def _check_output_has_no_sources(workspace: Workspace, folder: Path, tree: Rende
     if not output.is_relative_to(root):
         return
     for path in tree.inputs:
-        if not path.startswith(NON_PATH_PREFIX) and (root / path).is_relative_to(output):
+        is_file_path = not path.startswith(NON_PATH_PREFIX)
+        if is_file_path and (root / path).is_relative_to(output):
             raise NylError(
                 Code.PATH_REFUSED,
                 f"Cannot write the tree to {folder}: the directory contains the source file {path}.",

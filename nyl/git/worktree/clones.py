@@ -54,7 +54,7 @@ class Clones:
         self._cache = cache
         self._offline = offline
         self._lock = threading.Lock()
-        self._roots: dict[str, Clone] = {}
+        self._top_level_by_commit: dict[str, Clone] = {}
         self._submodules: dict[tuple[str, str], tuple[Clone | UnavailableSubmodule, ...]] = {}
 
     def find(
@@ -62,44 +62,55 @@ class Clones:
     ) -> "tuple[Clone | UnavailableSubmodule, ...]":
         """Return the top-level repository and the given submodules with their nested ones, parents first."""
         with self._lock:
-            if commit not in self._roots:
+            if commit not in self._top_level_by_commit:
                 repository, url = self._other or (self._project, project_url(self._project))
-                self._roots[commit] = _clone("", repository, commit, url)
-            root = self._roots[commit]
+                self._top_level_by_commit[commit] = _clone("", repository, commit, url)
+            root = self._top_level_by_commit[commit]
             found: list[Clone | UnavailableSubmodule] = [root]
             for path in submodules:
                 if (commit, path) not in self._submodules:
-                    self._submodules[commit, path] = tuple(self._walk(root, path, entries[path].oid))
+                    self._submodules[commit, path] = tuple(self._find_with_nested(root, path, entries[path].oid))
                 found += self._submodules[commit, path]
             return tuple(found)
 
-    def _walk(self, parent: "Clone", relative: str, commit: str) -> "Iterator[Clone | UnavailableSubmodule]":
+    def _find_with_nested(
+        self, parent: "Clone", relative: str, commit: str
+    ) -> "Iterator[Clone | UnavailableSubmodule]":
         path = posixpath.join(parent.path, os.fsdecode(relative.encode(errors="surrogateescape")))
         try:
             name, settings = _declaration(parent, relative)
-            url = parent.repository.config(f"submodule.{name}.url") or self._url(parent, settings.get("url", ""))
-            repository = self._initialized(parent, name, path, commit) or self._fetch(parent, url, settings, commit)
+            url = parent.repository.config(f"submodule.{name}.url") or self._absolute_url(
+                parent, settings.get("url", "")
+            )
+            repository = self._local_repository(parent, name, path, commit) or self._fetch(
+                parent, url, settings, commit
+            )
             with ObjectReader(repository) as objects:
                 entries = objects.tree(commit)
-                root = self._project.root
-                is_checked_out = root is not None and (root / path / ".git").exists()
-                filtered = FilteredFiles(repository, objects, entries, root / path if root and is_checked_out else None)
+                filtered = FilteredFiles(repository, objects, entries, self._working_tree(path))
         except NylError as error:
             yield UnavailableSubmodule(path, error.diagnostic.message)
             return
         clone = _clone(path, repository, commit, url, filtered)
         yield clone
         for nested in entries.submodules:
-            yield from self._walk(clone, nested, entries[nested].oid)
+            yield from self._find_with_nested(clone, nested, entries[nested].oid)
 
-    def _url(self, parent: "Clone", url: str) -> str:
+    def _working_tree(self, path: str) -> Path | None:
+        root = self._project.root
+        if root is not None and (root / path / ".git").exists():
+            return root / path
+        return None
+
+    def _absolute_url(self, parent: "Clone", url: str) -> str:
         return submodule_url(parent.url or str(self._project.root), url)
 
-    def _initialized(self, parent: "Clone", name: str, path: str, commit: str) -> Repository | None:
+    def _local_repository(self, parent: "Clone", name: str, path: str, commit: str) -> Repository | None:
         """Return the repository that `git submodule update` created, if it has the commit."""
         project = self._project
-        folders = [base / "modules" / name for base in (parent.repository.git_dir, parent.repository.common_dir)]
-        for folder in dict.fromkeys((*folders, (project.root or project.git_dir) / path / ".git")):
+        in_parent = [base / "modules" / name for base in (parent.repository.git_dir, parent.repository.common_dir)]
+        in_working_tree = (project.root or project.git_dir) / path / ".git"
+        for folder in dict.fromkeys((*in_parent, in_working_tree)):
             if (folder / "HEAD").is_file():
                 found = Repository.open_bare(
                     folder, project.object_format, project.gateway, project.clock, project.on_wait
@@ -140,7 +151,9 @@ def submodule_url(base: str, url: str) -> str:
     while url.startswith(("./", "../")):
         step, _, url = url.partition("/")
         if step == "..":
-            base = base[: base.rfind("/", 0, -1) + 1 or base.rfind(":") + 1]
+            previous_slash = base.rfind("/", 0, -1)
+            separator = previous_slash if previous_slash >= 0 else base.rfind(":")
+            base = base[: separator + 1]
     return base + url
 
 
@@ -160,7 +173,10 @@ def _declaration(parent: "Clone", path: str) -> tuple[str, dict[str, str]]:
         name, _, key = setting.name.removeprefix("submodule.").rpartition(".")
         if {"", ".."}.isdisjoint(name.split("/")):  # Git ignores names that would leave .git/modules.
             modules.setdefault(name, {})[key] = setting.value
-    return next(((name, module) for name, module in modules.items() if module.get("path") == path), (path, {}))
+    for name, settings in modules.items():
+        if settings.get("path") == path:
+            return name, settings
+    return path, {}
 
 
 def _unavailable(reason: str) -> NylError:

@@ -275,8 +275,9 @@ class Renaming(Struct, frozen=True):
 
         If `db` becomes `database`, any existing entry of `database` is dropped, unless that unit is renamed too.
         """
-        replaced = set(self.names.values()) - self.names.keys()
-        return {self.name(unit): entry for unit, entry in entries.items() if unit not in replaced}
+        new_names = set(self.names.values())
+        overwritten = new_names - self.names.keys()
+        return {self.name(unit): entry for unit, entry in entries.items() if unit not in overwritten}
 
     def snapshot(self, state: StateSnapshot) -> StateSnapshot:
         """Return a state with its unit documents rewritten. Its commits still contain the old names."""
@@ -396,8 +397,9 @@ def former_names(document: DesiredUnit, name: str | None = None) -> tuple[str, .
     The recorded `spec.movedFrom` counts too. Earlier nyl releases stored nothing else, and it can list names under
     which this environment never deployed the unit.
     """
-    names = dict.fromkeys((*document.former_names, *moved_from(document.spec), document.unit.name))
-    return tuple(other for other in names if other != (name or document.unit.name))
+    all_names = dict.fromkeys((*document.former_names, *moved_from(document.spec), document.unit.name))
+    current_name = name or document.unit.name
+    return tuple(other for other in all_names if other != current_name)
 
 
 def environment_names(record: StateRecord) -> frozenset[str]:

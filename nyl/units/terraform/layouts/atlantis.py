@@ -13,11 +13,12 @@ from nyl.units.terraform.discovery import AdoptionProblem
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment, question
 
 FILE_NAMES = ("atlantis.yaml", "atlantis.yml")
-_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")
-_WORKSPACE = re.compile(r"(?!-|\.+$)[A-Za-z0-9._~&+=:@-]+")
-_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")
-_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")
-_READ_ONLY = {
+_EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")
+_VALID_WORKSPACE = re.compile(r"(?!-|\.+$)[A-Za-z0-9._~&+=:@-]+")
+_SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")
+_ALLOWED_VARIABLE_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")
+_TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")
+_READ_ONLY_PROGRAMS = {
     "echo",
     "printf",
     "ls",
@@ -31,12 +32,12 @@ _READ_ONLY = {
     "infracost",
     "conftest",
 }
-_READ_ONLY_SUBCOMMANDS = {"fmt", "validate", "show", "version", "output", "get", "providers", "apply"}
-_NEUTRAL_OPTIONS = {
+_IGNORED_SUBCOMMANDS = {"fmt", "validate", "show", "version", "output", "get", "providers", "apply"}
+_IGNORED_OPTIONS = {
     *("input", "no-color", "upgrade", "reconfigure", "lock", "lock-timeout", "lockfile", "out", "parallelism"),
     *("refresh", "compact-warnings", "detailed-exitcode", "get"),
 }
-_VALUE_OPTIONS = ("var", "var-file", "backend-config", "out", "lock-timeout", "parallelism")
+_OPTIONS_WITH_VALUE = ("var", "var-file", "backend-config", "out", "lock-timeout", "parallelism")
 _ROOT = "/\0"
 """Stands for the repository's absolute path in `$DIR`."""
 
@@ -52,8 +53,8 @@ def read_projects(
     for project in map(_mapping, _list(_mapping(document).get("projects"))):
         pattern = posixpath.normpath(f"/{project.get('dir', '.')}").lstrip("/")
         for directory in directories:
-            is_in_depth = "**" in pattern or pattern.count("/") == directory.count("/")
-            if directory == pattern or (is_in_depth and fnmatchcase(directory, pattern)):
+            has_matching_depth = "**" in pattern or pattern.count("/") == directory.count("/")
+            if directory == pattern or (has_matching_depth and fnmatchcase(directory, pattern)):
                 yield _deployment(project, directory, workflows, files)
 
 
@@ -108,20 +109,21 @@ class _Arguments:
         if name in ("TF_IN_AUTOMATION", "TF_INPUT"):
             return
         is_literal = isinstance(value, str) and not has_template_tags(value)
-        if is_literal and re.fullmatch(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*", name):
+        if is_literal and _ALLOWED_VARIABLE_NAME.fullmatch(name):
             self.shell[name] = self.env[name] = str(value)
         else:
             self.unknown.append(f"env {name}")
 
     def _add_script(self, script: str) -> None:
-        expanded = _VARIABLE.sub(lambda match: self.shell.get(match[1] or match[2], match[0]), script)
+        expanded = _SHELL_VARIABLE.sub(lambda match: self.shell.get(match[1] or match[2], match[0]), script)
         for line in expanded.replace("\\\n", " ").splitlines():
             lexer = shlex.shlex(line, posix=True, punctuation_chars=";&|")
             lexer.whitespace_split = True
             commands: list[list[str]] = [[]]
             try:
                 for word in lexer:
-                    if word and not word.strip(";&|"):
+                    is_separator = word and not word.strip(";&|")
+                    if is_separator:
                         commands.append([])
                     else:
                         commands[-1].append(word)
@@ -134,33 +136,35 @@ class _Arguments:
     def _add_command(self, command: Sequence[str]) -> None:
         program, *arguments = command
         operands = [word for word in arguments if not word.startswith("-")]
-        if not _PROGRAM.fullmatch(posixpath.basename(program)):
-            is_cleanup = program == "rm" and all(
-                word.rstrip("/") in (".terraform", "./.terraform") for word in operands
-            )
-            if not is_cleanup and (program not in _READ_ONLY or any(">" in word for word in arguments)):
+        if not _TERRAFORM_PROGRAM.fullmatch(posixpath.basename(program)):
+            only_names_cache = all(word.rstrip("/") in (".terraform", "./.terraform") for word in operands)
+            is_cleanup = program == "rm" and only_names_cache
+            is_redirected = any(">" in word for word in arguments)
+            is_read_only = program in _READ_ONLY_PROGRAMS and not is_redirected
+            if not (is_cleanup or is_read_only):
                 self.unknown.append(" ".join(command))
         elif arguments[:1] in (["init"], ["plan"]):
             self._add_options(iter(arguments[1:]))
         elif operands[:2] in (["workspace", "select"], ["workspace", "new"]) and operands[2:]:
             self.workspace = operands[2]
-        elif not _READ_ONLY_SUBCOMMANDS.intersection(arguments[:1]) or any("-var" in word for word in arguments):
+        elif not _IGNORED_SUBCOMMANDS.intersection(arguments[:1]) or any("-var" in word for word in arguments):
             self.unknown.append(" ".join(command))
 
     def _add_options(self, arguments: Iterator[str]) -> None:
         for argument in arguments:
             option, has_value, value = argument.lstrip("-").partition("=")
-            if not has_value and option in _VALUE_OPTIONS:
+            if not has_value and option in _OPTIONS_WITH_VALUE:
                 value = next(arguments, "")
             name, is_pair, text = value.partition("=")
             is_literal = not re.search(r"[$`\0]", value) and not has_template_tags(value)
+            is_list_or_map = text.startswith(("[", "{"))
             if option == "var-file":
                 self._add_file(value, self.var_files, self.variables)
             elif option == "backend-config" and not is_pair:
                 self._add_file(value, self.backend_files, self.backend)
-            elif option in ("var", "backend-config") and is_pair and is_literal and not text.startswith(("[", "{")):
+            elif option in ("var", "backend-config") and is_pair and is_literal and not is_list_or_map:
                 (self.variables if option == "var" else self.backend)[name] = text
-            elif option not in _NEUTRAL_OPTIONS:
+            elif option not in _IGNORED_OPTIONS:
                 self.unknown.append(f"-{option} {value}".strip())
 
     def _add_file(self, argument: str, paths: list[str], values: dict[str, str]) -> None:
@@ -191,18 +195,19 @@ def _deployment(
     arguments = _Arguments(directory, files, shell)
     workflow = project.get("workflow")
     stages = _mapping(workflows.get(workflow or "default"))
-    for stage, default in (("plan", ["init", "plan"]), ("apply", [])):
-        for step in _list(_mapping(stages.get(stage)).get("steps")) or default:
+    for stage, default_steps in (("plan", ["init", "plan"]), ("apply", [])):
+        for step in _list(_mapping(stages.get(stage)).get("steps")) or default_steps:
             arguments.add_step(step)
     selected = arguments.workspace or workspace
     settings = {
-        "version": version if _VERSION.fullmatch(version) else None,
-        "workspace": selected if _WORKSPACE.fullmatch(selected) else None,
+        "version": version if _EXACT_VERSION.fullmatch(version) else None,
+        "workspace": selected if _VALID_WORKSPACE.fullmatch(selected) else None,
         "backend": arguments.backend,
         "variables": arguments.variables,
         "env": {"values": arguments.env} if arguments.env else None,
     }
-    order = tuple(map(str, _list(project.get("depends_on")))), int(project.get("execution_order_group") or 0)
+    depends_on = tuple(map(str, _list(project.get("depends_on"))))
+    order_group = int(project.get("execution_order_group") or 0)
     return RootDeployment(
         directory,
         var_files=tuple(arguments.var_files),
@@ -210,7 +215,7 @@ def _deployment(
         settings={field: value for field, value in settings.items() if value},
         kind={"opentofu": "OpenTofu", "terraform": "Terraform"}.get(str(project.get("terraform_distribution"))),
         problems=tuple(_problems(project, workflows, arguments, version)),
-        project=AtlantisProject(name, *order, has_workflow=workflow in workflows),
+        project=AtlantisProject(name, depends_on, order_group, has_workflow=workflow in workflows),
     )
 
 
@@ -225,13 +230,14 @@ def _problems(
     if arguments.unknown:
         steps = "; ".join(dict.fromkeys(arguments.unknown)).replace(_ROOT, "")
         yield question(f"What does the unit need in place of this part of the Atlantis workflow: {steps}?", fix)
-    if not _WORKSPACE.fullmatch(workspace) or (arguments.workspace is None and workspace != "default"):
+    is_never_selected = arguments.workspace is None and workspace != "default"
+    if not _VALID_WORKSPACE.fullmatch(workspace) or is_never_selected:
         text = f"Is the state in the workspace {workspace}? The Atlantis workflow does not select it by that name."
         yield question(text, "set spec.workspace to the workspace that has the state")
     if (branch := project.get("branch")) and not re.search(r"main|master|^/\.[*+]/$", str(branch)):
         text = f"Which branch deploys the module? Atlantis applies it only for branches that match {branch}."
         yield question(text, "set spec.source.revision of the Environment to that branch")
-    if version and not _VERSION.fullmatch(version):
+    if version and not _EXACT_VERSION.fullmatch(version):
         yield AdoptionProblem(f"The terraform_version {version} is not an exact version.", "set spec.version")
 
 
