@@ -133,7 +133,7 @@ def source_locks_command(names: tuple[str, ...], target: str | None, check_only:
     return run_operation(
         lambda workspace: update_source_locks(workspace, check_only=check_only, target=target, names=names),
         ReportKind.OPERATION,
-        View(Form(output), as_text=_text),
+        View(Form(output), as_text=_source_locks_text),
         OPERATION,
     )
 
@@ -168,7 +168,7 @@ def _cluster_text(report: "Report") -> str:
     return f"updated {details['files'][0]}: Kubernetes {details['kubeVersion']}, {counts}\n"
 
 
-def _text(report: "Report") -> str:
+def _source_locks_text(report: "Report") -> str:
     from nyl.core.exits import Exit
     from nyl.report.tables import table
 

@@ -210,8 +210,8 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     is_plan = inputs.operation is Operation.PLAN
 
     # A rollback that stops before its first change has no pause yet, but the run that continues it starts one.
-    is_unfinished = not is_plan and document["exit"] != Exit.OK
-    may_pause = is_unfinished or has_pause_alert(step, Severity.WARNING)
+    is_unfinished_reconcile = not is_plan and document["exit"] != Exit.OK
+    may_pause = is_unfinished_reconcile or has_pause_alert(step, Severity.WARNING)
     closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)
     may_be_rollback = is_plan or inputs.is_rollback or "pause" in section
     # A rollback does not stop the jobs that would deploy the bad release to later environments.

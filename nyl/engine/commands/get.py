@@ -139,18 +139,18 @@ class ListedState(Struct, frozen=True):
 
 def list_environments(workspace: Workspace, names: Sequence[str]) -> list[ListedEnvironment]:
     """List the named environments. Without names, list all: the declared ones, undeclared states and previews."""
-    lists_all = not names
     selected = _select(workspace, names)
     declared = workspace.worktree.declared
     listed = [_listed_environment(declared[name]) for name in selected if name in declared]
     states = States(workspace)
-    selects_preview = any(name not in declared for name in selected)
     uses_previews = workspace.worktree.has_templates  # Previews are created from templates.
     previews = []
-    if selects_preview or (lists_all and uses_previews):
-        states.batch_all()  # Fetch all states together.
-        previews = [each for each in states.readable_previews() if lists_all or each.environment in names]
-    if lists_all:
+    if names:
+        if any(name not in declared for name in selected):  # A selected name that is not declared is a preview's.
+            previews = [each for each in _fetch_previews(states) if each.environment in names]
+    else:
+        if uses_previews:
+            previews = _fetch_previews(states)
         for name, refs in states.undeclared_states().items():
             listed.append(ListedEnvironment(name, {}, "not declared", refs.desired_ref, refs.observed_ref, file=None))
     # In a project with previews, every row has the fields of a preview.
@@ -351,6 +351,11 @@ def _listed_environment(environment: Environment) -> ListedEnvironment:
     return ListedEnvironment(
         environment.name, environment.labels, source, state.desired_ref, state.observed_ref, str(environment.location)
     )
+
+
+def _fetch_previews(states: States) -> list[StateSnapshot]:
+    states.batch_all()  # Fetch all states together.
+    return list(states.readable_previews())
 
 
 def _listed_preview(snapshot: StateSnapshot) -> ListedEnvironment:

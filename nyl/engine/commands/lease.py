@@ -54,12 +54,12 @@ def show_lease(workspace: Workspace, environment: str) -> Report:
     access = recorded_store(workspace, environment).access
     tips = access.look()  # One fetch returns the commits of all the environment's refs.
     lease = access.lease(tips)
-    runs_with_late_results = sorted(tips.of_runs(RunRefKind.EVIDENCE))
+    evidence_runs = sorted(tips.of_runs(RunRefKind.EVIDENCE))
     runs = access.coordination.runs(tips, known={})
     details: dict[str, Any] = {
         "lease": _lease_document(lease) if lease else None,
         "runs": [_run_document(runs[run]) for run in sorted(runs)],
-        "evidence": runs_with_late_results,
+        "evidence": evidence_runs,
         "breaks": [_break_document(broken) for broken in unrecorded_breaks(lease, runs)],
     }
     return Report(ReportKind.OPERATION, (EnvironmentReport(environment),), operation="lease-show", details=details)

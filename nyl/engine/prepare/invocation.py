@@ -100,9 +100,9 @@ class Invocation(Struct, dict=True):
         default_tip: str | None = None
         if not self.base_branch and not self.snapshot_commit:
             default_tip = self._newer_tip_with_policies(commit)
-        has_second_commit = bool(self.base_branch or default_tip)
+        has_base = bool(self.base_branch or default_tip)
         with suppress(NylError):  # `PolicySet` decides whether the error affects a policy
-            if not has_second_commit and not workspace.project_at(commit).policies:
+            if not has_base and not workspace.project_at(commit).policies:
                 return None
         from nyl.engine.prepare.policies import PolicySet
 
@@ -304,8 +304,8 @@ def _choose_source(
     """
     if (proposal := choice.proposal) is not None:
         project = invocation.workspace.worktree
-        plans_before_promotion = planned_first_stage(project, environment, proposal.branch) is not None
-        if plans_before_promotion or _follows(environment.source, proposal.branch):
+        is_planned_before_promotion = planned_first_stage(project, environment, proposal.branch) is not None
+        if is_planned_before_promotion or _follows(environment.source, proposal.branch):
             return Source(proposal.commit, is_proposal=True, proposal=proposal)
     if snapshot is not None:
         return Source(snapshot.commit, snapshot=snapshot)

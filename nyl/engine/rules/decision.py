@@ -234,15 +234,12 @@ def decide(
     return Decision(DecisionStatus.CURRENT)
 
 
-def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: bool) -> bool:
-    """Return whether a unit is back at its receipt's inputs after other inputs failed without any effect."""
-    if attempted or observed is None:
-        return False
-    if observed.condition is None or observed.receipt is None:
-        return False
-    # `unstarted` marks an execution that failed before its first effect.
-    other_inputs_failed = observed.condition.unstarted and observed.condition.execution_key != key
-    return other_inputs_failed and observed.receipt.execution_key == key
+def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
+    """Explain why a receipt's execution key no longer matches."""
+    # The behavior version is part of every key. A driver increases it to run all its units again.
+    if receipt.behavior_version != behavior_version:
+        return f"driver behavior version changed from {receipt.behavior_version} to {behavior_version}"
+    return Clauses(INPUTS_CHANGED)
 
 
 def decide_rerun(decision: Decision, inputs: InputRecord | None, observed: ObservedUnit | None) -> Decision:
@@ -292,6 +289,31 @@ def blocked(cause: Cause, why: str) -> Decision:
     return Decision(DecisionStatus.BLOCKED, why, stop=Stop(cause, why))
 
 
+def is_reverted_failure(key: str, observed: ObservedUnit | None, *, attempted: bool) -> bool:
+    """Return whether a unit is back at its receipt's inputs after other inputs failed without any effect."""
+    if attempted or observed is None:
+        return False
+    if observed.condition is None or observed.receipt is None:
+        return False
+    # `unstarted` marks an execution that failed before its first effect.
+    other_inputs_failed = observed.condition.unstarted and observed.condition.execution_key != key
+    return other_inputs_failed and observed.receipt.execution_key == key
+
+
+def needs_retry(observed: ObservedUnit) -> bool:
+    """Return whether a unit has a failure that only `nyl recover` clears."""
+    condition = observed.condition
+    if condition is None:
+        return False
+    return condition.state is ConditionState.FAILED and not condition.retryable
+
+
+def is_uncertain(observed: ObservedUnit | None) -> bool:
+    """Return whether the unit has an uncertain condition."""
+    condition = observed.condition if observed else None
+    return condition is not None and condition.state is ConditionState.UNCERTAIN
+
+
 def failure_stop(reason: str, category: str | None, *, retryable: bool | None) -> Stop:
     """Return the stop for a failed execution or teardown. Unless it is retryable, it needs `nyl recover`."""
     cause = Cause.POLICY_DENIED if category == FailureCategory.POLICY else Cause.FAILED
@@ -311,167 +333,6 @@ def with_category(stop: Stop, category: str | None) -> Stop:
         has_rejected_state=category == FailureCategory.BACKEND,
         has_unfinished_actions=category == FailureCategory.ACTION,
     )
-
-
-def permit(candidate: Candidate, rules: RunRules) -> Decision:
-    """Apply drift repair, --reapply and approval rules to a decision.
-
-    For example, a current unit that has drifted becomes ready. If it is unsafe to rerun, it awaits approval instead.
-    """
-    decision = candidate.decision
-    if candidate.current:
-        reruns_without_approval = candidate.safe and candidate.policy is None and candidate.repair is None
-        permitted = _permit_current(candidate, rules)
-        return replace(permitted, unsafe=not reruns_without_approval, restores=permitted.drifted or permitted.forced)
-    if decision.status is not DecisionStatus.READY:
-        return decision
-    # An inspection changes nothing, so only the execution that may follow it needs the approval.
-    if decision.inspecting:
-        needs_approval = candidate.policy is not None or _need_of_approval(candidate, rules, decision) is not None
-        return replace(decision, unsafe=needs_approval)
-    return _permit_ready(candidate, rules)
-
-
-def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
-    """Require approval for a repaired unit whose execution key is unknown."""
-    if repair is None or decision.status is not DecisionStatus.READY:
-        return decision
-    stop = Stop(Cause.REPAIRED, repair_approval_reason(repair), GrantedOptions(approval=True, has_plan=True))
-    return _awaiting(decision, stop)
-
-
-def forward_only_commit(
-    spec: Mapping[str, Any], recorded: DesiredUnit | None, observed: ObservedUnit | None, driver: Driver | None = None
-) -> str | None:
-    """Return the source commit of a forward-only unit's receipt, or None for any other unit."""
-    receipt = observed.receipt if observed else None
-    if recorded is None or receipt is None:
-        return None
-    # Suppose that commit A succeeded, B never ran, and C failed. `source_commit` is then C, which would make a rollback
-    # skip B. The receipt's commit A is in `previous_commit`, which only forward-only units have.
-    if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
-        return recorded.previous_commit
-    # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
-    if not is_forward_only(spec) and not is_forward_only(recorded.spec):
-        return None
-    # A driver may have defined `forwardOnly` before nyl did. The field then keeps the driver's meaning.
-    if defines_field(driver, "forwardOnly"):
-        return None
-    return recorded.source_commit
-
-
-def kept_reason(commit: str) -> str:
-    """Explain why a forward-only unit does not run."""
-    return phrased(
-        f"forward-only; keeps its receipt from {commit[:12]}", f"forward-only; stays at commit {commit[:12]}"
-    )
-
-
-def lost_history_reason(commit: str) -> str:
-    """Explain why a forward-only unit can be neither skipped nor run."""
-    deployed = Phrase("its receipt's commit", "its deployed commit")
-    return Sentence("it is forward-only, and the history of ", deployed, f" {commit[:12]} was not found")
-
-
-def lost_history_warning(environment: str, unit: str, commit: str, source: str) -> Diagnostic:
-    """Build the warning for a forward-only unit whose receipt's commit is gone, as after a force push."""
-    run = command("reconcile", environment)
-    fix = Sentence(
-        f"push a branch that contains commit {commit[:12]}; or, to run the version of commit {source[:12]} although "
-        "it may be older, run ",
-        run.with_options(unit=unit, reapply=True, reason=REASON),
-        ", then ",
-        run,
-        "; or, to skip it and deploy the other units, run ",
-        command("hold", environment, unit=unit, reason=REASON),
-        " and reconcile again",
-        IF_REWRITTEN,
-    )
-    message = Sentence(f"unit {unit} is blocked: ", lost_history_reason(commit))
-    return Diagnostic(Code.SOURCE_MISSING, message, fix, Severity.WARNING, environment, unit)
-
-
-def needs_retry(observed: ObservedUnit) -> bool:
-    """Return whether a unit has a failure that only `nyl recover` clears."""
-    condition = observed.condition
-    if condition is None:
-        return False
-    return condition.state is ConditionState.FAILED and not condition.retryable
-
-
-def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
-    """Decide for a forward-only unit that a rollback skips. It never becomes ready.
-
-    The unit counts as current even after a failed execution, whose effects are known, unlike an uncertain one's.
-    Consumers can therefore read its receipt. The failure stays recorded for its next execution.
-    """
-    if decision.inspecting or decision.status is DecisionStatus.UNCERTAIN:
-        return decision
-    reason = kept_reason(commit)
-    if observed is not None and observed.condition is not None:
-        if is_uncertain(observed):
-            return _uncertain(observed.condition.reason)
-        reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
-    if drift is not None:
-        return _drifted(Clauses(DRIFT, reason), GrantedOptions(reapply=True))
-    return Decision(DecisionStatus.CURRENT, reason)
-
-
-def outdated_reason(receipt: Receipt, behavior_version: int) -> str:
-    """Explain why a receipt's execution key no longer matches."""
-    # The behavior version is part of every key. A driver increases it to run all its units again.
-    if receipt.behavior_version != behavior_version:
-        return f"driver behavior version changed from {receipt.behavior_version} to {behavior_version}"
-    return Clauses(INPUTS_CHANGED)
-
-
-def is_uncertain(observed: ObservedUnit | None) -> bool:
-    """Return whether the unit has an uncertain condition."""
-    condition = observed.condition if observed else None
-    return condition is not None and condition.state is ConditionState.UNCERTAIN
-
-
-def key_for_receipt(
-    driver: Driver,
-    spec: Mapping[str, Any],
-    inputs: InputRecord,
-    receipt: Receipt | None,
-    recorded: DesiredUnit | None = None,
-) -> str:
-    """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
-
-    Marking an output as `sensitive` changes the key, and stored keys prevent leaving the mark out of it. This therefore
-    tries the keys that the spec may have had before the marks were added. A unit that is safe to repeat just runs.
-    """
-    key = execution_key(driver, spec, inputs)
-    if receipt is None or receipt.execution_key == key:
-        return key
-    # Earlier releases hashed files that the unit does not use. An upgrade alone must not run it again.
-    if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
-        return receipt.execution_key
-    if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
-        return key
-    # Hiding a leaked value must not run a one-time script again.
-    for outputs in _outputs_before_marks(spec):
-        if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
-            return receipt.execution_key
-    return key
-
-
-def without_sensitive_values(
-    desired: Mapping[str, DesiredUnit | None], observed: Mapping[str, ObservedUnit | None]
-) -> dict[str, ObservedUnit]:
-    """Remove the values of the outputs that `desired` marks as sensitive, and return only the changed documents."""
-    cleaned = {}
-    for name, document in desired.items():
-        stored = observed.get(name)
-        sensitive = _sensitive_outputs(document.resolved_spec) if document else []
-        if stored is None or stored.receipt is None:
-            continue
-        if stored.receipt.outputs.keys() & sensitive:
-            outputs = {output: value for output, value in stored.receipt.outputs.items() if output not in sensitive}
-            cleaned[name] = replace(stored, receipt=replace(stored.receipt, outputs=outputs))
-    return cleaned
 
 
 def _decide_condition(
@@ -514,13 +375,31 @@ def _uncertain(reason: str) -> Decision:
     return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
 
 
-def _drifted(reason: str, grant: GrantedOptions) -> Decision:
-    return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, grant))
+def permit(candidate: Candidate, rules: RunRules) -> Decision:
+    """Apply drift repair, --reapply and approval rules to a decision.
+
+    For example, a current unit that has drifted becomes ready. If it is unsafe to rerun, it awaits approval instead.
+    """
+    decision = candidate.decision
+    if candidate.current:
+        reruns_without_approval = candidate.safe and candidate.policy is None and candidate.repair is None
+        permitted = _permit_current(candidate, rules)
+        return replace(permitted, unsafe=not reruns_without_approval, restores=permitted.drifted or permitted.forced)
+    if decision.status is not DecisionStatus.READY:
+        return decision
+    # An inspection changes nothing, so only the execution that may follow it needs the approval.
+    if decision.inspecting:
+        needs_approval = candidate.policy is not None or _need_of_approval(candidate, rules, decision) is not None
+        return replace(decision, unsafe=needs_approval)
+    return _permit_ready(candidate, rules)
 
 
-def _awaiting(decision: Decision, stop: Stop) -> Decision:
-    reason = Clauses(decision.reason, stop.text)
-    return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=reason, stop=stop)
+def permit_unevaluated(decision: Decision, repair: Repair | None) -> Decision:
+    """Require approval for a repaired unit whose execution key is unknown."""
+    if repair is None or decision.status is not DecisionStatus.READY:
+        return decision
+    stop = Stop(Cause.REPAIRED, repair_approval_reason(repair), GrantedOptions(approval=True, has_plan=True))
+    return _awaiting(decision, stop)
 
 
 def _permit_current(candidate: Candidate, rules: RunRules) -> Decision:
@@ -545,7 +424,8 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     decision = candidate.decision
     has_drift = candidate.drift is not None
     # The unit's inputs have not changed, so it retries a failed drift repair. That must not bypass its approval.
-    if has_drift and candidate.keyed:
+    retries_drift_repair = has_drift and candidate.keyed
+    if retries_drift_repair:
         decision = replace(decision, drifted=True)
     repairs_drift = decision.drifted or (has_drift and rules.drift_repair is DriftRepair.CONVERGE)
     if repairs_drift or candidate.unit in rules.reapplied:
@@ -594,21 +474,6 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     return decision
 
 
-def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
-    """Make a ready unit await approval, and record the options that would let it run."""
-    if stop.lifted_by is not None:
-        stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
-    # `drifted` lets consumers read a waiting unit's outputs. They must not do so after its drift repair has failed.
-    if not candidate.current:
-        decision = replace(decision, drifted=False)
-    return _awaiting(decision, stop)
-
-
-def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
-    """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
-    return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
-
-
 def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
     """Return why the unit requires approval, if it does."""
     # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
@@ -626,6 +491,142 @@ def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision)
     if candidate.current or retries_drift_repair:
         return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
     return None
+
+
+def _stopped(candidate: Candidate, decision: Decision, stop: Stop) -> Decision:
+    """Make a ready unit await approval, and record the options that would let it run."""
+    if stop.lifted_by is not None:
+        stop = replace(stop, lifted_by=_options_for_unit(candidate, stop.lifted_by, reapply=decision.forced))
+    # `drifted` lets consumers read a waiting unit's outputs. They must not do so after its drift repair has failed.
+    if not candidate.current:
+        decision = replace(decision, drifted=False)
+    return _awaiting(decision, stop)
+
+
+def _options_for_unit(candidate: Candidate, grant: GrantedOptions, *, reapply: bool) -> GrantedOptions:
+    """Complete the options that a message advises for a stopped unit, with --reapply and the digest to approve."""
+    return replace(grant, reapply=reapply, has_plan=grant.has_plan or candidate.has_plan, inputs=candidate.key)
+
+
+def _drifted(reason: str, grant: GrantedOptions) -> Decision:
+    return Decision(DecisionStatus.DRIFTED, reason, drifted=True, stop=Stop(Cause.DRIFTED, reason, grant))
+
+
+def _awaiting(decision: Decision, stop: Stop) -> Decision:
+    reason = Clauses(decision.reason, stop.text)
+    return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=reason, stop=stop)
+
+
+def forward_only_commit(
+    spec: Mapping[str, Any], recorded: DesiredUnit | None, observed: ObservedUnit | None, driver: Driver | None = None
+) -> str | None:
+    """Return the source commit of a forward-only unit's receipt, or None for any other unit."""
+    receipt = observed.receipt if observed else None
+    if recorded is None or receipt is None:
+        return None
+    # Suppose that commit A succeeded, B never ran, and C failed. `source_commit` is then C, which would make a rollback
+    # skip B. The receipt's commit A is in `previous_commit`, which only forward-only units have.
+    if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
+        return recorded.previous_commit
+    # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.
+    if not is_forward_only(spec) and not is_forward_only(recorded.spec):
+        return None
+    # A driver may have defined `forwardOnly` before nyl did. The field then keeps the driver's meaning.
+    if defines_field(driver, "forwardOnly"):
+        return None
+    return recorded.source_commit
+
+
+def decide_kept(decision: Decision, commit: str, observed: ObservedUnit | None, drift: str | None) -> Decision:
+    """Decide for a forward-only unit that a rollback skips. It never becomes ready.
+
+    The unit counts as current even after a failed execution, whose effects are known, unlike an uncertain one's.
+    Consumers can therefore read its receipt. The failure stays recorded for its next execution.
+    """
+    if decision.inspecting or decision.status is DecisionStatus.UNCERTAIN:
+        return decision
+    reason = kept_reason(commit)
+    if observed is not None and observed.condition is not None:
+        if is_uncertain(observed):
+            return _uncertain(observed.condition.reason)
+        reason = Clauses(reason, f"a later execution failed: {observed.condition.reason}")
+    if drift is not None:
+        return _drifted(Clauses(DRIFT, reason), GrantedOptions(reapply=True))
+    return Decision(DecisionStatus.CURRENT, reason)
+
+
+def kept_reason(commit: str) -> str:
+    """Explain why a forward-only unit does not run."""
+    return phrased(
+        f"forward-only; keeps its receipt from {commit[:12]}", f"forward-only; stays at commit {commit[:12]}"
+    )
+
+
+def lost_history_reason(commit: str) -> str:
+    """Explain why a forward-only unit can be neither skipped nor run."""
+    deployed = Phrase("its receipt's commit", "its deployed commit")
+    return Sentence("it is forward-only, and the history of ", deployed, f" {commit[:12]} was not found")
+
+
+def lost_history_warning(environment: str, unit: str, commit: str, source: str) -> Diagnostic:
+    """Build the warning for a forward-only unit whose receipt's commit is gone, as after a force push."""
+    run = command("reconcile", environment)
+    fix = Sentence(
+        f"push a branch that contains commit {commit[:12]}; or, to run the version of commit {source[:12]} although "
+        "it may be older, run ",
+        run.with_options(unit=unit, reapply=True, reason=REASON),
+        ", then ",
+        run,
+        "; or, to skip it and deploy the other units, run ",
+        command("hold", environment, unit=unit, reason=REASON),
+        " and reconcile again",
+        IF_REWRITTEN,
+    )
+    message = Sentence(f"unit {unit} is blocked: ", lost_history_reason(commit))
+    return Diagnostic(Code.SOURCE_MISSING, message, fix, Severity.WARNING, environment, unit)
+
+
+def key_for_receipt(
+    driver: Driver,
+    spec: Mapping[str, Any],
+    inputs: InputRecord,
+    receipt: Receipt | None,
+    recorded: DesiredUnit | None = None,
+) -> str:
+    """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
+
+    Marking an output as `sensitive` changes the key, and stored keys prevent leaving the mark out of it. This therefore
+    tries the keys that the spec may have had before the marks were added. A unit that is safe to repeat just runs.
+    """
+    key = execution_key(driver, spec, inputs)
+    if receipt is None or receipt.execution_key == key:
+        return key
+    # Earlier releases hashed files that the unit does not use. An upgrade alone must not run it again.
+    if differs_only_in_unused_files(driver, spec, inputs, receipt, recorded):
+        return receipt.execution_key
+    if not _sensitive_outputs(spec) or driver.recovery(spec) is RecoveryPolicy.CONVERGE:
+        return key
+    # Hiding a leaked value must not run a one-time script again.
+    for outputs in _outputs_before_marks(spec):
+        if execution_key(driver, {**spec, "outputs": outputs}, inputs) == receipt.execution_key:
+            return receipt.execution_key
+    return key
+
+
+def without_sensitive_values(
+    desired: Mapping[str, DesiredUnit | None], observed: Mapping[str, ObservedUnit | None]
+) -> dict[str, ObservedUnit]:
+    """Remove the values of the outputs that `desired` marks as sensitive, and return only the changed documents."""
+    cleaned = {}
+    for name, document in desired.items():
+        stored = observed.get(name)
+        sensitive = _sensitive_outputs(document.resolved_spec) if document else []
+        if stored is None or stored.receipt is None:
+            continue
+        if stored.receipt.outputs.keys() & sensitive:
+            outputs = {output: value for output, value in stored.receipt.outputs.items() if output not in sensitive}
+            cleaned[name] = replace(stored, receipt=replace(stored.receipt, outputs=outputs))
+    return cleaned
 
 
 def _sensitive_outputs(spec: Mapping[str, Any]) -> list[str]:

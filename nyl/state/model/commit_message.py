@@ -28,8 +28,8 @@ INTERRUPTED_AT = "Nyl-Interrupted-At"
 LOCAL = "Nyl-Local"
 """Marks a commit written to the local copy of a state, without the remote's lease."""
 
-_PLAIN = re.compile(r"[a-z](?:[a-z0-9._-]*[a-z0-9])?", re.IGNORECASE | re.ASCII)
-_RESERVED = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
+_UNQUOTED_STRING = re.compile(r"[a-z](?:[a-z0-9._-]*[a-z0-9])?", re.IGNORECASE | re.ASCII)
+_YAML_KEYWORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 # Characters that JSON does not escape but that YAML, Git or a terminal interprets.
 _UNSAFE = re.compile("[\\x7f-\\x9f\\u2028\\u2029\\ufeff\\ufffe\\uffff]")
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
@@ -71,7 +71,7 @@ def format_transition(headline: str, summary: Mapping[str, object], trailers: Ma
     """Return the commit message, with a final newline."""
     blocks = [_one_line(headline)]
     if summary:
-        blocks.append("\n".join(line for name, value in summary.items() for line in _entry(name, value)))
+        blocks.append("\n".join(line for name, value in summary.items() for line in _summary_lines(name, value)))
     blocks.append("\n".join(f"{name}: {_one_line(value)}" for name, value in trailers.items()))
     return "\n\n".join(blocks) + "\n"
 
@@ -81,7 +81,8 @@ def with_trailers(trailers: Mapping[str, str], read_desired: str, read_observed:
     read = {READ_DESIRED: read_desired, READ_OBSERVED: read_observed}
     merged: dict[str, str] = {}
     for name, value in trailers.items():
-        if name in (RUNNER, EVALUATED_AT, VERSION):
+        is_closing_trailer = name in (RUNNER, EVALUATED_AT, VERSION)
+        if is_closing_trailer:
             merged.update(read)
         merged[name] = value
     return {**merged, **read}
@@ -91,10 +92,10 @@ def parse_transition(message: str, *, with_summary: bool = True) -> TransitionRe
     """Parse a commit message. One that nyl did not write has only a headline."""
     headline, _, body = message.strip("\n").partition("\n\n")
     middle, _, last = body.rpartition("\n\n")
-    trailers = _trailers(last)
+    trailers = _parse_trailers(last)
     if ENVIRONMENT not in trailers:
         return TransitionRecord(headline)
-    return TransitionRecord(headline, _summary(middle) if with_summary else {}, trailers)
+    return TransitionRecord(headline, _parse_summary(middle) if with_summary else {}, trailers)
 
 
 def unit_results(message: str) -> dict[str, Mapping[str, Any]]:
@@ -117,16 +118,16 @@ def _inline_json(value: object) -> str:
     return _UNSAFE.sub(lambda found: f"\\u{ord(found[0]):04x}", _SURROGATE.sub("\ufffd", text))
 
 
-def _entry(name: str, value: object) -> list[str]:
+def _summary_lines(name: str, value: object) -> list[str]:
     if name == "units" and isinstance(value, Mapping) and value:
-        return ["units:", *(f"  {_scalar(unit)}: {_inline_json(result)}" for unit, result in value.items())]
+        return ["units:", *(f"  {_yaml_string(unit)}: {_inline_json(result)}" for unit, result in value.items())]
     if isinstance(value, Sequence) and not isinstance(value, str) and all(isinstance(item, str) for item in value):
-        return [f"{name}: [{', '.join(_scalar(item) for item in value)}]"]
+        return [f"{name}: [{', '.join(_yaml_string(item) for item in value)}]"]
     return [f"{name}: {_inline_json(value)}"]
 
 
-def _scalar(text: str) -> str:
-    plain = _PLAIN.fullmatch(text) and text.lower() not in _RESERVED
+def _yaml_string(text: str) -> str:
+    plain = _UNQUOTED_STRING.fullmatch(text) and text.lower() not in _YAML_KEYWORDS
     return text if plain else _inline_json(text)
 
 
@@ -135,12 +136,12 @@ def _one_line(text: str) -> str:
     return _SURROGATE.sub("\ufffd", " ".join(printable.split()))
 
 
-def _trailers(block: str) -> dict[str, str]:
+def _parse_trailers(block: str) -> dict[str, str]:
     matches = (_TRAILER.fullmatch(line) for line in block.split("\n"))
     return {match[1]: match[2] for match in matches if match}
 
 
-def _summary(block: str) -> Mapping[str, Any]:
+def _parse_summary(block: str) -> Mapping[str, Any]:
     from nyl.core.yaml import io as yamlio
 
     try:

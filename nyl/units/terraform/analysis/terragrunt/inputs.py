@@ -19,7 +19,7 @@ from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE
 
-_LOCAL_CALL = re.compile(r'\bmodule\b[^{\n]*\{.*?\bsource"?\s*[=:]\s*"(\.\.?/[^"]*)"', re.DOTALL)
+_LOCAL_MODULE_SOURCE = re.compile(r'\bmodule\b[^{\n]*\{.*?\bsource"?\s*[=:]\s*"(\.\.?/[^"]*)"', re.DOTALL)
 _DATA_SOURCE = re.compile(r'^\s*data\s+"', re.MULTILINE)
 
 
@@ -32,20 +32,22 @@ def discover_terragrunt_inputs(
     if directory is None:
         return DiscoveredInputs()
     config = _read_config(tree, directory, spec, program)
-    calls = _added_calls(config)  # before the module's files are added, because `analyze` follows their calls
+    injected_sources = _injected_module_sources(
+        config
+    )  # before the module's files are added, because `analyze` follows their calls
     location = Location(config.path)
 
     def analyze(module_directory: str) -> DiscoveredInputs:
         return discover_inputs(_module_spec(spec, module_directory), program, source, project)
 
     # A call may refer to a generated directory. Looking it up separately keeps it out of the warnings.
-    lookup = FileReads(tree, directory, program)
+    unreported_reads = FileReads(tree, directory, program)
     modules: list[DiscoveredInputs] = []
     for root in _add_source_modules(config, spec):
         root_inputs = analyze(root.directory)
         modules.append(root_inputs)
-        for call in calls:
-            for called in lookup.modules(root.directory, call, location):
+        for injected in injected_sources:
+            for called in unreported_reads.modules(root.directory, injected, location):
                 if not root_inputs.required.issuperset(called.files):  # otherwise the root's analysis covers it
                     modules.append(analyze(called.directory))
 
@@ -90,10 +92,10 @@ def _has_outside_inputs(config: TerragruntConfig) -> bool:
     """Return whether the configuration runs a command, reads outputs or data sources, or has an unpinned module."""
     reads_outputs = any(each.name and each.is_enabled for each in config.dependencies)
     generates_data = any(map(_DATA_SOURCE.search, _generated_texts(config)))
-    return bool(config.commands) or reads_outputs or generates_data or _has_moving_source(config)
+    return bool(config.commands) or reads_outputs or generates_data or _has_unpinned_source(config)
 
 
-def _has_moving_source(config: TerragruntConfig) -> bool:
+def _has_unpinned_source(config: TerragruntConfig) -> bool:
     return any(can_move(source, "") for source in config.sources if not source.startswith(CLONE))
 
 
@@ -101,15 +103,15 @@ def _generated_texts(config: TerragruntConfig) -> Iterator[str]:
     return (text for _, get in config.blocks("generate") for text in strings(get("contents")))
 
 
-def _added_calls(config: TerragruntConfig) -> set[str]:
+def _injected_module_sources(config: TerragruntConfig) -> set[str]:
     """Return the local `source` of each `module` block in the text that Terragrunt may generate or copy."""
 
     def sources(content: bytes) -> list[str]:
-        return _LOCAL_CALL.findall(content.decode(errors="replace"))
+        return _LOCAL_MODULE_SOURCE.findall(content.decode(errors="replace"))
 
     paths = (path for path in config.reads.required if re.search(r"\.(tf|tofu|tpl|tmpl)", path))
     files = config.reads.tree.parse("terragrunt-module-calls/1", paths, sources)
-    return set[str]().union(*files.values(), *map(_LOCAL_CALL.findall, _generated_texts(config)))
+    return set[str]().union(*files.values(), *map(_LOCAL_MODULE_SOURCE.findall, _generated_texts(config)))
 
 
 def _module_spec(spec: Mapping[str, Any], directory: str) -> Mapping[str, Any]:
@@ -123,8 +125,9 @@ def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Dia
         for location in config.syntax_errors:
             yield untracked_warning(location, "The file cannot be parsed, so its inputs are unknown.", "fix the syntax")
         fix = "list the unit's directory and the other files that it reads in `spec.files`"
-        first_calls = {location.file: location for location in sorted(config.commands, reverse=True)}
-        for location in first_calls.values():
+        last_to_first = sorted(config.commands, reverse=True)
+        first_command_by_file = {location.file: location for location in last_to_first}
+        for location in first_command_by_file.values():
             yield untracked_warning(location, "nyl cannot determine which files `run_cmd` reads.", fix)
         # `unread` has every file or reference that could not be followed, including those reported above.
         for location in config.unread - config.reads.unbounded - config.syntax_errors:
@@ -132,6 +135,6 @@ def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Dia
     for name in passed_state_variables(config, spec):
         problem = f"{name} selects the state, but the unit does not run again when it changes."
         yield untracked_warning(Location(config.path), problem, SET_VALUE)
-    if _has_moving_source(config):
+    if _has_unpinned_source(config):
         problem = "The unit does not run again when its unpinned `source` changes."
         yield untracked_warning(Location(config.path), problem, "set `?ref=` to a commit id or version tag")
