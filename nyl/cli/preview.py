@@ -128,6 +128,7 @@ def prune_command(view: "View", **options: Any) -> "Exit":
     from nyl.engine.model.results import ReportKind
     from nyl.engine.previews.removal import prune_previews
 
+    # The name is empty because `prune_previews` replaces it with that of each expired preview.
     request = TeardownRequest("", everything=True, reason="preview expired", **options)
     return run_unit_operation(
         lambda workspace, request, _lookup: prune_previews(workspace, request), request, ReportKind.TEARDOWN, view

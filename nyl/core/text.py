@@ -17,6 +17,11 @@ _OTHER_ENCODINGS = {
 }
 
 _MOVES = re.compile(r"\x1b(\[[0-9;:?<=>!]*[ -/]*[@-ln-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[()][A-Z0-9]|[=>78A-Z])")
+"""Matches terminal escape sequences other than colours, such as `ESC[2K`, which erases a line.
+
+The alternatives are CSI sequences that do not end in `m`, OSC strings such as a window title, character set
+selections, and two-character escapes.
+"""
 _COLOURS = re.compile(r"\x1b\[[0-9;:]*m")
 
 NAME_RULE = "use lower-case letters, digits and inner dashes, at most 63 characters"

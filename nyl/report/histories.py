@@ -1,4 +1,4 @@
-"""Format an environment's history and its lease as text."""
+"""Format the text output of `nyl history` and `nyl lease show`."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -15,11 +15,15 @@ from nyl.report.text import report_text
 _PIPED_ID_LENGTH = 12
 _MAX_NAMES = 5
 _RESULTS_WITH_NAMES = (Result.FAILED, Result.UNCERTAIN, Result.EXECUTED, Result.REMOVED)
-"""The results whose units are named, by priority."""
+"""The results whose units a row lists by name. Earlier results use up `_MAX_NAMES` first."""
 
 
 def history_text(transitions: Sequence[PastTransition], unit: str | None = None, facts: Facts | None = None) -> str:
-    """Return one row per transition, with its results or the result of `unit`. `facts` are for a terminal."""
+    """Return one row per transition, with its results or the result of `unit`.
+
+    Pass `facts`, which supply details such as commit titles, for the table that a terminal shows. Without them, the
+    table is the one for piped output.
+    """
     if not transitions:
         return "no transitions\n" if facts is None else "no history\n"
     if facts is None:
@@ -28,7 +32,7 @@ def history_text(transitions: Sequence[PastTransition], unit: str | None = None,
 
 
 def _terminal_table(transitions: Sequence[PastTransition], unit: str | None, facts: Facts) -> str:
-    # A rollback takes the source commit. The state's commit would be mistaken for it.
+    # The transition commit is omitted, because users would mistake it for the source commit that a rollback takes.
     rows = [
         (
             (transition.source or "")[:SHORT_ID_LENGTH],
@@ -58,8 +62,11 @@ def _piped_table(transitions: Sequence[PastTransition], unit: str | None) -> str
 
 
 def lease_text(report: Report) -> str:
-    """Return one line for the lease and for each run, evidence ref and lease break."""
-    if "runs" not in report.details:
+    """Return one line for the lease and for each run, evidence ref and lease break.
+
+    An evidence ref keeps an imported run's checkpoints, which may still resolve an uncertain unit.
+    """
+    if "runs" not in report.details:  # the command failed, so the report has only diagnostics
         return report_text(report)
     environment = report.environments[0].environment
     details = report.details
@@ -80,6 +87,7 @@ def _with_terminal_wording(transition: PastTransition) -> PastTransition:
 
 
 def _results_text(transition: PastTransition, unit: str | None) -> str:
+    """Describe what a transition did, such as `web/smoke=pass` or `1 executed (web); waived cost for web`."""
     if attestation := transition.attestation:
         return f"{attestation.get('unit', 'environment')}/{attestation['name']}={attestation['result']}"
     results = transition.results.get(unit, "") if unit else _named_counts(transition.results)

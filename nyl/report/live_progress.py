@@ -1,4 +1,10 @@
-"""Progress on a terminal: a log of the units that run, above a footer that is erased at the end."""
+"""Progress on a terminal: a log of the units that run, above a footer that is erased at the end.
+
+The footer has a summary such as `1 of 4 done, 2 running, 1 waiting`, a row for each running unit, and any warnings.
+
+The engine's threads pass events to `LiveProgress`, which queues them. A background thread formats the queue with
+`_Log`, writes it, and redraws the footer from `_frame`.
+"""
 
 import threading
 from collections import defaultdict, deque
@@ -21,7 +27,7 @@ if TYPE_CHECKING:
 
 _REDRAW_SECONDS = 0.125
 _MAX_BUFFERED_CHARACTERS = 256 * 1024
-"""In characters. Beyond this, a tool waits for the terminal."""
+"""Beyond this, the thread that reports an event writes the queue itself, so a tool waits for the terminal."""
 _MAX_HELD_LINES = 2000
 _SHOWN_UNITS = 8
 
@@ -29,8 +35,11 @@ _SHOWN_UNITS = 8
 class LiveProgress:
     """Shows finished, running and waiting units.
 
-    A tool's set-up output is held back and shown only if its step fails. With `holds_output`, all output is. An
-    announced warning stays in the footer, because the report prints it. The footer appears after `delay` seconds.
+    Set-up output, such as that of `tofu init`, is held back and logged only if its step fails. `holds_output` does the
+    same for all output. The footer appears after `delay` seconds.
+
+    Some events announce a warning while there is still time to cancel the run. Such a warning is shown in the footer
+    and not logged, because the final report prints it again.
 
     Lines are buffered, so that a noisy tool causes eight redraws per second instead of one per line.
     """
@@ -58,8 +67,8 @@ class LiveProgress:
         self._buffered_characters = 0
         self._held_output = defaultdict[str, deque[UnitOutput]](lambda: deque(maxlen=_MAX_HELD_LINES))
         self._warnings: list[str] = []
-        self._lock = threading.Lock()
-        self._flush_lock = threading.Lock()
+        self._lock = threading.Lock()  # guards the queue and the data for the footer
+        self._flush_lock = threading.Lock()  # lets one thread at a time write the log
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._redraw, name="nyl-progress", daemon=True)
         self._footer: Footer | None = None
@@ -95,6 +104,7 @@ class LiveProgress:
                 self._flush()
 
     def _route(self, event: Event) -> Iterable[Event]:
+        """Store a warning or held output for later, and return the events to log now."""
         if message := announced_message(event):
             self._warnings.append(message)
             return ()
@@ -140,6 +150,7 @@ class LiveProgress:
                 self._stream.flush()
 
     def _frame(self) -> "Frame":
+        """Return the footer's contents: the finished units, the bar's total or 0 for no bar, and the lines."""
         with self._lock:
             now = self._clock.monotonic()
             work = self._work
@@ -168,7 +179,11 @@ class LiveProgress:
 
 
 class _Log:
-    """Formats events. A unit's address heads its output, because a prefix on every line would wrap a diff."""
+    """Formats events as lines.
+
+    A heading such as `dev/app:` is printed when the output switches to another unit, because a prefix on every line
+    would wrap a diff.
+    """
 
     def __init__(self) -> None:
         self._current_heading = ""

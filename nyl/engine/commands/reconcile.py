@@ -61,8 +61,8 @@ def reconcile(
     `lookup` finds out who approved the run. Each run calls `on_lease` once it has its lease.
     """
     identity = commit_identity(workspace, request.author)
-    # Promise that each run checks its source commit again after fetching the state. The first check can then save a
-    # round trip in a shallow clone, by guessing the name of the default branch.
+    # Each run checks its source commit twice: when it is prepared, and again after it has fetched the state. This flag
+    # tells the first check so. In a shallow clone, it then guesses the default branch instead of asking the remote.
     workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
     options = _environment_options(invocation, request, identity, lookup)
@@ -83,8 +83,8 @@ def _environment_options(
     plans = {}
     if request.plan:
         plans = read_plan_file(request.plan, project_digest(workspace), order)
-    # --shown passes earlier plans, such as that of a pull request, and the run destroys only what they list. Their
-    # `consents` are the listed changes, and `unattended` has the environments whose plan no person saw.
+    # --shown passes earlier plans, such as that of a pull request. The run destroys only what those plans list, which
+    # is in `shown.consents`. `shown.unattended` has the environments whose plan no person saw.
     shown = None
     if request.shown:
         shown = read_shown_files(request.shown)
@@ -112,8 +112,8 @@ def _option_errors(
     invocation: Invocation, request: ReconcileRequest, options: Mapping[str, reconcile_run.EnvironmentOptions]
 ) -> tuple[EnvironmentReport, ...]:
     """Check the unit names in options now, so that a typo for a later environment cannot change an earlier one."""
-    # With one environment, the run itself checks --unit and --approve before its first unit, which saves a read of the
-    # state. Only the units in `teardown_of`, which may be torn down, must still be checked here.
+    # A single run checks --unit and --approve itself before its first unit, so skip this check and its read of the
+    # state. The exception is a request that names units to tear down (`teardown_of`), which must be checked here.
     if len(invocation.order) <= 1 and not request.deletions.teardown_of:
         return ()
     approvals = {name: each.approvals for name, each in options.items()}
@@ -123,8 +123,12 @@ def _option_errors(
 class _Reconciler:
     """Runs the environments of one invocation in sequence, producers first.
 
-    The runs overlap slightly. Just before a run releases its lease, it calls `_prepare_next_run`, which stores the
-    following run in `_next_run`. `_run_once` then uses that run instead of preparing another.
+    The runs overlap slightly. For `network` followed by `dev`:
+
+    1. `run_all` gives the shared `Handover` a callback for `dev`, and starts the run of `network`.
+    2. Just before that run releases its lease, the `Handover` calls back `_prepare_next_run`. It notes which units of
+       `network` block their consumers, and stores the run of `dev` in `_next_run`.
+    3. `_run_once` takes the run of `dev` from `_next_run`, instead of preparing another.
     """
 
     def __init__(
@@ -215,6 +219,7 @@ class _Reconciler:
         options = self._options[name]
         if options.only is not None:
             check_unit_names(name, options.only, prepared.units)
+        # The second pass keeps only the approved digests of the units that it tears down.
         options = replace(options, approvals=approvals_in_scope(options.approvals, request))
         return reconcile_run.ReconcileRun(
             self._invocation,
@@ -229,15 +234,15 @@ class _Reconciler:
     def _record_failure(self, name: str, error: NylError) -> None:
         """Block the consumers of a failed environment."""
         self._outcomes[name] = UpstreamOutcome.failed(name, error)
-        # If the next run was found to have no work, that assumed that this run succeeds. Discard it, or it could report
-        # a blocked consumer as current.
+        # The next run's `idle_report` was computed before this failure, and could show a blocked consumer as current.
+        # Discard that run, so that it is prepared again.
         if isinstance(self._next_run, reconcile_run.ReconcileRun) and self._next_run.idle_report:
             self._next_run = None
 
     def _record_results(self, name: str, run: reconcile_run.ReconcileRun) -> None:
         """Block the consumers of the units that a run left without a usable receipt."""
         reasons: dict[str, str] = {}
-        for row in run.verdicts:
+        for row in run.verdicts:  # one row per unit, whose `verdict` is its `Result`
             # A readable unit has a current receipt, whatever its result in this run.
             if row.verdict in _NON_BLOCKING or row.unit in run.readable:
                 continue

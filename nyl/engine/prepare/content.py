@@ -32,12 +32,15 @@ IF_DELETED = (
 )
 """Part of the fix for a unit whose files are missing."""
 MAIN = ""
-"""The key of the source commit's `Content` in a unit. That of `spec.source`, for example, has the key `/source`."""
+"""A unit can read several commits, and has a mapping with a `Content` for each. This is the source commit's key.
+
+A commit that a spec field selects has the field's JSON Pointer as its key, such as `/source`.
+"""
 
 _WILDCARDS = frozenset("*?[")
 _GLOB_SYNTAX = _WILDCARDS | {"\\"}
 _UNESCAPED_BRACKET = re.compile(r"(?<!\\)((?:\\\\)*)\[")
-"""Matches an opening bracket that is not escaped."""
+"""Matches `[` after an even number of backslashes, which the group captures."""
 _MAX_ALTERNATIVES = 1000
 
 
@@ -72,6 +75,7 @@ class Content(Struct, frozen=True):
     """A commit's files.
 
     Methods take globs and paths as a spec has them, relative to `folder`, and return paths from the repository root.
+    Their `submodules` parameter is a flag: whether a submodule is allowed as an input.
     """
 
     repository: Repository
@@ -174,7 +178,7 @@ class Content(Struct, frozen=True):
 
         `ignores` selects the files to omit, and `prunes` the ignored directories that need not be listed. Both receive
         paths relative to that directory. Raises NYL-SOURCE-INPUT if the directory is missing or passes through a
-        symlink. Submodules are as in `match`.
+        symlink. For a directory in a submodule, the result is the whole submodule, as in `match`.
         """
         directory = self.rooted(folder)
         self._check_segments(folder, directory, submodules)
@@ -220,6 +224,7 @@ class Content(Struct, frozen=True):
         return list(self._matching_paths(pattern)) or self._submodules_reached_by(pattern)
 
     def _matching_paths(self, pattern: str) -> Iterator[str]:
+        """Search for a pattern. The listing has `pages/[id].ts` unescaped, so a file's exact path is not escaped."""
         escaped = self._escape_literal_brackets(pattern)
         is_exact_file_path = pattern in self.entries
         return self._search_listing(pattern if is_exact_file_path else escaped)

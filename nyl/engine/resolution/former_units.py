@@ -49,8 +49,9 @@ def recall_former_units(
     A released unit gets its record back in the ledger, and is then resolved like any other unit. The result has the
     final resolutions of the rest: moved units, and released units whose record cannot be read.
 
-    This also sets `ledger.replacements` for `skipped_scripts`. It maps each script that a rollback brings back to the
-    newer units that may have replaced it.
+    This also sets `ledger.replacements`, such as `{"job": ("service",)}`, which `skipped_scripts` reads later. Its keys
+    are the scripts that a rollback brings back, whether they were released already or only removed from the source.
+    Its values are the newer units that may have replaced them.
     """
     resolutions = {}
     newer_units = _newer_units(prepared, ledger)
@@ -66,6 +67,7 @@ def recall_former_units(
             why = f"it has run before, and its record cannot be read: {error.diagnostic.message}"
             resolutions[name] = _blocked_without_record(prepared.name, name, why)
             continue
+        # The report is only for rollbacks. A hotfix is on a branch that has diverged from the commit of the removal.
         is_hotfix = forks.is_diverged(former.removed_at)
         if not is_hotfix:
             scripts_to_report.append(name)
@@ -101,6 +103,7 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
 
 def _has_run_or_will_run(ledger: Ledger, name: str, resolution: Resolution) -> bool:
     """Return whether a unit has a new result in this run, is ready, or only lacks an approval."""
+    # A record that `_restore` copied from the history is not a new result.
     restored_or_stored = ledger.restored.get(name, ledger.snapshot.observed.get(name))
     has_new_result = ledger.observed_of(name) != restored_or_stored
     return has_new_result or resolution.status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL)
@@ -150,6 +153,7 @@ def _removed_scripts_with_records(
         # A script with a teardown is normally torn down, not released. A forward-only script has its own warning.
         if "teardown" in document.spec or is_forward_only(document.spec):
             continue
+        # Check that the source is older than a newer unit's commit, and that this commit lacks the script.
         if any(forks.rolls_back_removal(document, commit) for commit in newer_commits):
             yield name
 

@@ -134,7 +134,8 @@ class Run(ABC):
                 return self._conclude()
 
             # 6. Write one transition commit per state ref, then release the lease.
-            # `decide_and_write` passes the conclusion of `run_units` to `write`, and repeats both after a conflict.
+            # `decide_and_write` calls `run_units`, and passes its conclusion to `write`. After a conflict, it repeats
+            # both with the new state. After too many conflicts, it calls `give_up` instead.
             write = partial(self._commit, session, facts, executor)
             give_up = partial(self._finish_without_transition, session)
             finished = decide_and_write(session, decide=run_units, write=write, give_up=give_up)
@@ -193,7 +194,10 @@ class Run(ABC):
 
     @abstractmethod
     def _teardowns(self) -> Iterable[Agenda]:
-        """Yield the agenda that tears units down. Afterwards, find a status for each teardown that did not start."""
+        """Yield the agenda that tears units down.
+
+        The agenda has finished when the generator resumes, so a subclass then records why any teardown did not start.
+        """
 
     @abstractmethod
     def _conclude(self) -> RunConclusion:
@@ -204,8 +208,8 @@ class Run(ABC):
     ) -> None:
         """With --fail-fast, record the unit whose missing approval kept others from starting.
 
-        This stops nothing; subclasses call it afterwards, for the report. They pass the executions that are `awaiting`
-        approval or `ready`, and `lifecycle` adds the teardowns.
+        Subclasses call this after the units have run, so that the report can name that unit. They pass the executions
+        that are `awaiting` approval or `ready`, and `lifecycle` adds the teardowns.
         """
         if not self._fail_fast:
             return
@@ -275,7 +279,7 @@ class EarlyEnd(Struct, frozen=True):
     unrecorded: frozenset[str] = frozenset()
     """The units whose results could not be pushed."""
     error: NylError | None = None
-    """A further error from releasing the lease. The error that stopped the run is `cause`."""
+    """The error from releasing the lease, if that failed too. It is reported after `cause`, which stopped the run."""
     saved: SavedCopy | None = None
     """The local copy of a run that could not push."""
     continuation: CommandLine | None = None
@@ -339,6 +343,7 @@ class EarlyEnd(Struct, frozen=True):
         recover = command("recover", self.environment)
         file = "saved-run.json"
         if self.saved.files:
+            # In GitHub Actions, the last file is normally the one that the job uploads.
             file = shlex.quote(str(self.saved.files[-1]))
         recover_from_file = recover.with_options(from_file=file)
         if self.saved.in_clone:
@@ -375,7 +380,7 @@ def cancelled_before_start_error(environment: str) -> NylError:
 
 
 def stop_at_wait(outcome: RunOutcome, awaiting: Sequence[str], ready: Sequence[str]) -> None:
-    """Record that --fail-fast stopped the run for an approval, if a ready unit was not started."""
+    """Name the first unit that awaits approval as `outcome.stopped_by`, if --fail-fast left a ready unit unstarted."""
     if outcome.stopped_by is not None:
         return
     unstarted = [name for name in ready if name not in outcome.ended]

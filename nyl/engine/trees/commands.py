@@ -244,6 +244,7 @@ def list_inputs(workspace: Workspace, target: str | None, *, offline: bool = Fal
     """
     request = TreeRequest(target, RenderOptions(offline=offline))
     with _target_trees(workspace, request) as trees:
+        # A value that comes from a unit is listed as its reference, without reading the unit's outputs.
         inputs = plan_target(trees.session, trees.target).inputs(
             lambda: trees.publication.folder, UNRESOLVED_UNIT_VALUES
         )
@@ -288,7 +289,7 @@ def update_report(
 
 
 def as_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
-    """Downgrade publication errors to warnings for a preview."""
+    """Downgrade publication errors to warnings, for a command that only compares trees."""
     return [replace(diagnostic, severity=Severity.WARNING) for diagnostic in diagnostics]
 
 
@@ -367,7 +368,7 @@ def _check_output_has_no_sources(workspace: Workspace, folder: Path, tree: Rende
     root = workspace.root.resolve()
     if not output.is_relative_to(root):
         return
-    for path in tree.inputs:
+    for path in tree.inputs:  # keys of the index, which also lists inputs that are not files
         is_file_path = not path.startswith(NON_PATH_PREFIX)
         if is_file_path and (root / path).is_relative_to(output):
             raise NylError(
@@ -399,12 +400,13 @@ def _diff_with_source(workspace: Workspace, trees: TargetTrees, request: DiffTre
     differences = unredacted_differences(old_contents, new_contents)
     details: dict[str, object] = {"against": request.against.value, "base": base, "edited": []}
     details |= _publication_commit_if_read(trees.publication)
-    # A tree whose source directories are missing can still be compared, although it cannot be written.
+    # If an ApplicationGroup's source directory is missing, the tree cannot be written, but can still be compared.
     warnings = as_warnings(error.diagnostic for error in new.missing_sources)
     if old and differences:
         old_files = TreeFiles.rendered(old)
         new_files = TreeFiles.rendered(new)
         warnings += removal_warnings(old_files, new_files)
+        # Warn about objects that move to another target. Only the cached copies of published trees are read.
         if neighbours := trees.neighbours(offline=True):
             warnings += departure_warnings(old_files, new_files, neighbours)
     report = difference_report(new, differences, details, warnings, exit_hint=_diff_exit(request, bool(differences)))

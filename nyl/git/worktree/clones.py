@@ -1,4 +1,12 @@
-"""Find the repositories of a checkout: the top-level one and, recursively, those of its submodules."""
+"""Find the repositories of a checkout: the top-level one and, recursively, those of its submodules.
+
+Suppose that a unit reads the submodule `vendor/lib`. nyl runs the unit in a temporary checkout, which needs the files
+and a `.git` directory of both repositories. `Clones.find` returns a `Clone` for each: its path in the checkout, its
+commit and refs, and a local repository that has its objects.
+
+A submodule's objects come from the user's own copy if that has the commit, and otherwise from a *mirror*, a repository
+in nyl's cache. If both fail, the result has an `UnavailableSubmodule` in its place.
+"""
 
 import os
 import posixpath
@@ -43,7 +51,8 @@ class UnavailableSubmodule(Struct, frozen=True):
 class Clones:
     """Looks up each commit's repositories once. Submodules that are not available locally are fetched into `cache`.
 
-    The commits are the project's, unless `other` has the mirror and URL of another repository.
+    The top-level repository is normally `project`. To check out another one, such as that of a unit's `spec.source`,
+    pass its mirror and its URL as `other`.
     """
 
     def __init__(
@@ -76,6 +85,8 @@ class Clones:
     def _find_with_nested(
         self, parent: "Clone", relative: str, commit: str
     ) -> "Iterator[Clone | UnavailableSubmodule]":
+        """Yield the submodule at `relative` in `parent`, followed by its own submodules."""
+        # Convert Git's UTF-8 name to the file system's encoding.
         path = posixpath.join(parent.path, os.fsdecode(relative.encode(errors="surrogateescape")))
         try:
             name, settings = _declaration(parent, relative)
@@ -87,6 +98,7 @@ class Clones:
             )
             with ObjectReader(repository) as objects:
                 entries = objects.tree(commit)
+                # These files need a Git filter, such as git-crypt. It runs in the user's copy, if there is one.
                 filtered = FilteredFiles(repository, objects, entries, self._working_tree(path))
         except NylError as error:
             yield UnavailableSubmodule(path, error.diagnostic.message)
@@ -97,6 +109,7 @@ class Clones:
             yield from self._find_with_nested(clone, nested, entries[nested].oid)
 
     def _working_tree(self, path: str) -> Path | None:
+        """Return a submodule's directory in the user's working tree, if it is checked out there."""
         root = self._project.root
         if root is not None and (root / path / ".git").exists():
             return root / path
@@ -108,6 +121,7 @@ class Clones:
     def _local_repository(self, parent: "Clone", name: str, path: str, commit: str) -> Repository | None:
         """Return the repository that `git submodule update` created, if it has the commit."""
         project = self._project
+        # The repository is usually `.git/modules/NAME`. In a linked worktree, `git_dir` and `common_dir` differ.
         in_parent = [base / "modules" / name for base in (parent.repository.git_dir, parent.repository.common_dir)]
         in_working_tree = (project.root or project.git_dir) / path / ".git"
         for folder in dict.fromkeys((*in_parent, in_working_tree)):
@@ -151,6 +165,7 @@ def submodule_url(base: str, url: str) -> str:
     while url.startswith(("./", "../")):
         step, _, url = url.partition("/")
         if step == "..":
+            # Remove the last segment. In `git@host:app/`, it follows a colon instead of a slash.
             previous_slash = base.rfind("/", 0, -1)
             separator = previous_slash if previous_slash >= 0 else base.rfind(":")
             base = base[: separator + 1]
@@ -166,7 +181,7 @@ def _clone(
 
 
 def _declaration(parent: "Clone", path: str) -> tuple[str, dict[str, str]]:
-    """Return a submodule's name and its settings in .gitmodules."""
+    """Return a submodule's name and its settings in .gitmodules, or its path and no settings if it is not listed."""
     options = ("--list", "-z", "--show-scope", "--no-includes", f"--blob={parent.commit}:.gitmodules")
     modules: dict[str, dict[str, str]] = {}
     for setting in parse_config(parent.repository.git("config", *options).stdout).settings:

@@ -270,10 +270,11 @@ class SavedRuns:
 
 
 def check_refusals(access: StateAccess, refusals: int, result: PushResult) -> None:
-    """Raise NYL-PUSH-REFUSED if other writers cannot explain why a push keeps failing.
+    """Raise NYL-PUSH-REFUSED if a push keeps failing, although it does not conflict with another push.
 
-    `refusals` counts the consecutive failures during which no ref moved, and `result` is the last one. If the remote
-    did not respond, the error is a `PushUnanswered`, which `Outage` retries.
+    A push also fails when another run pushes first, but the remote's refs have then moved. `refusals` counts the
+    consecutive failures in which they had not, and `result` is the last one. If the remote did not respond, the error
+    is a `PushUnanswered`, which `Outage` retries.
     """
     try:
         access.check_refusals(refusals, result)

@@ -4,7 +4,8 @@ A reconcile reads a `StateSnapshot`, pushes a `Batch` to its run ref as units st
 `Transition`. The store returns the transition's commits as `Landed`.
 
 Snapshots are immutable. When `db` is renamed to `database`, or moves to another environment, `Renaming` therefore
-builds a copy with the new address in the unit documents. `with_stored_names` does so for runs that used another name.
+builds a copy with the new address in the unit documents. If a dead run's ref still calls the unit `db`,
+`with_stored_names` renames it there too.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -124,7 +125,8 @@ class LocalRun(Struct, frozen=True):
 class Batch(Struct, frozen=True):
     """One push to the run ref: the results of finished units and the start records of the next ones.
 
-    `checkpoints` and `withdrawn` leave the run's executing list; `starting` joins it.
+    The run's record lists the units that are executing. The push adds those in `starting` to that list, and removes
+    those in `checkpoints` and `withdrawn`.
     """
 
     checkpoints: Mapping[str, Checkpoint] = {}
@@ -173,12 +175,12 @@ class Transition(Struct, frozen=True):
     observations: Mapping[str, Mapping[ObservationType, Observation | None]] = {}
     """Unit -> verification results. None deletes an observation."""
     announces: bool = False
-    """Whether to commit even if no file changes, for example to record in the message that a lease was broken."""
+    """Whether the message announces an event, such as a broken lease. It is then committed even if no file changes."""
     consumes: Consumption = Consumption()
     record: StateRecord | None = None
     """The new state.yaml, if it changes."""
     ends: bool = False
-    """Whether to delete all of the state's files. The history remains."""
+    """Whether this transition ends the environment's state, by deleting all of its files. The history remains."""
     attestations: Mapping[str, Attestations | None] = {}
     """By unit or `ENVIRONMENT_SCOPE`. None deletes the file."""
     promotions: Mapping[str, PromotionRecord] = {}
@@ -293,6 +295,7 @@ class Renaming(Struct, frozen=True):
             observed=self.rekey({unit: self._observed(document) for unit, document in state.observed.items()}),
             observations=self.rekey(observations),
             attestations=self.rekey(state.attestations),
+            # `Evidence` is a lazy mapping, so a ref is read and renamed only when it is looked up.
             evidence=Evidence(lambda run: self.run(state.evidence[run]), state.evidence),
         )
 
@@ -361,8 +364,12 @@ class Renaming(Struct, frozen=True):
         return unit if isinstance(entry, str) else {**fields, "unit": unit}
 
     def _new_address(self, unit: str, environment: str | None, consumer: UnitIdentity) -> tuple[str, str | None]:
-        """Return a producer's new name and environment. None as an environment stands for the consumer's."""
-        if environment not in (None, self.environment):
+        """Return the new name and environment with which `consumer` refers to a producer.
+
+        A reference such as `db` has the environment None, which means the consumer's. It keeps that form while both
+        units are in one environment. If only `db` moves to `shared`, the reference becomes `shared/db`.
+        """
+        if environment not in (None, self.environment):  # another environment's unit is not affected
             return unit, environment
         new_environment = self.environments.get(unit, self.environment)
         if environment is None and new_environment == consumer.environment:
@@ -392,7 +399,7 @@ class Evidence(Mapping[str, RunRef]):
 
 
 def former_names(document: DesiredUnit, name: str | None = None) -> tuple[str, ...]:
-    """Return a unit's other names, oldest first. With `name`, return them as they are after a rename to it.
+    """Return a unit's earlier names, oldest first. If it is about to be renamed to `name`, its present name is one.
 
     The recorded `spec.movedFrom` counts too. Earlier nyl releases stored nothing else, and it can list names under
     which this environment never deployed the unit.

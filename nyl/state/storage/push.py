@@ -3,7 +3,7 @@
 Suppose that `dev` and `prod` store their states on the same branches, and `prod` pushes first. `dev` then does this:
 
 1. `write` creates a commit for each changed state ref. Its parent, the "base", is the tip that the run read.
-2. The caller pushes `updates`. If the push is not confirmed, it fetches the refs' `tips`.
+2. The caller pushes `updates`. If the push is not confirmed, it fetches the refs, as `RefTips`.
 3. `reached` checks whether the push succeeded anyway. If not, `follow` makes the commits of `prod` the new bases, and
    the caller returns to step 1.
 4. After a successful push, `remember` caches the new state.
@@ -119,7 +119,10 @@ class TransitionPush:
 
     @property
     def tips(self) -> Mapping[str, str]:
-        """The commits of the last `write`, by ref. They are the remote's tips once the push has succeeded."""
+        """The tips that the remote will have if the push succeeds: the commits of the last `write`, by ref.
+
+        The `tips` parameter of `reached` and `follow`, in contrast, has the tips that were fetched.
+        """
         return self._written
 
     def remember(self) -> None:

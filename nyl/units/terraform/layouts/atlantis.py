@@ -1,4 +1,12 @@
-"""Read the projects of `atlantis.yaml`, with the arguments that their workflows pass to Terraform."""
+"""Read the projects of `atlantis.yaml`, so that `nyl discover` can generate units that pass the same arguments.
+
+An Atlantis *project* is a module's directory with a *workflow*, the steps that plan and apply it. For a project with
+`dir: app`, the step `plan: {extra_args: [-var-file=prod.tfvars]}` gives a deployment whose `var_files` has
+`app/prod.tfvars`.
+
+`_deployment` passes each step to `_Arguments`, which parses its commands without running them. What it cannot
+translate, such as `run: ./fetch-secrets.sh`, becomes a question for the user in `_problems`.
+"""
 
 import posixpath
 import re
@@ -17,7 +25,8 @@ _EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")
 _VALID_WORKSPACE = re.compile(r"(?!-|\.+$)[A-Za-z0-9._~&+=:@-]+")
 _SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")
 _ALLOWED_VARIABLE_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")
-_TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")
+"""Matches the `env` names that are copied to the unit: none with `NYL_` or `TF_` in front, except `TF_VAR_`."""
+_TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")  # such as `terraform1.5.7`
 _READ_ONLY_PROGRAMS = {
     "echo",
     "printf",
@@ -33,13 +42,14 @@ _READ_ONLY_PROGRAMS = {
     "conftest",
 }
 _IGNORED_SUBCOMMANDS = {"fmt", "validate", "show", "version", "output", "get", "providers", "apply"}
+"""The subcommands that need no equivalent in the unit, unless they have `-var` or `-var-file`."""
 _IGNORED_OPTIONS = {
     *("input", "no-color", "upgrade", "reconfigure", "lock", "lock-timeout", "lockfile", "out", "parallelism"),
     *("refresh", "compact-warnings", "detailed-exitcode", "get"),
 }
 _OPTIONS_WITH_VALUE = ("var", "var-file", "backend-config", "out", "lock-timeout", "parallelism")
 _ROOT = "/\0"
-"""Stands for the repository's absolute path in `$DIR`."""
+"""Stands for the repository's absolute path in `$DIR`. No real path contains a NUL, so it cannot be confused."""
 
 
 def read_projects(
@@ -47,12 +57,14 @@ def read_projects(
 ) -> Iterator[RootDeployment]:
     """Yield a deployment, without an environment, for each project in one of the directories.
 
-    `files` has the names that each argument file sets. Raises TypeError or ValueError for an unexpected structure.
+    `files` maps each variable file and backend file to the names that it sets, such as `app/prod.tfvars` to `region`.
+    Raises TypeError or ValueError for an unexpected structure.
     """
     workflows = _mapping(_mapping(document).get("workflows"))
     for project in map(_mapping, _list(_mapping(document).get("projects"))):
         pattern = posixpath.normpath(f"/{project.get('dir', '.')}").lstrip("/")
         for directory in directories:
+            # `fnmatchcase` lets `*` match a slash, so `envs/*` would otherwise match `envs/dev/app`.
             has_matching_depth = "**" in pattern or pattern.count("/") == directory.count("/")
             if directory == pattern or (has_matching_depth and fnmatchcase(directory, pattern)):
                 yield _deployment(project, directory, workflows, files)
@@ -73,7 +85,7 @@ class _Arguments:
     shell: dict[str, str]
     """The variables that steps can refer to."""
     workspace: str | None = None
-    """The selected workspace. Only the built-in `plan` step selects the project's."""
+    """The workspace that a step selected, if any. The built-in `plan` step selects the project's `workspace`."""
     var_files: list[str] = field(default_factory=list)
     backend_files: list[str] = field(default_factory=list)
     variables: dict[str, str] = field(default_factory=dict)
@@ -98,6 +110,7 @@ class _Arguments:
                 self.unknown.append(name)
 
     def _add_built_in_plan(self) -> None:
+        """Do as Atlantis's own `plan` step does: select the workspace, and pass `env/WORKSPACE.tfvars` if it exists."""
         self.workspace = self.shell["WORKSPACE"]
         path = f"env/{self.workspace}.tfvars"
         if posixpath.join(self.directory, path) in self.files:
@@ -134,6 +147,7 @@ class _Arguments:
                 self._add_command(command)
 
     def _add_command(self, command: Sequence[str]) -> None:
+        """Record the effect of one command. Any that is neither understood nor harmless is added to `unknown`."""
         program, *arguments = command
         operands = [word for word in arguments if not word.startswith("-")]
         if not _TERRAFORM_PROGRAM.fullmatch(posixpath.basename(program)):
@@ -151,6 +165,7 @@ class _Arguments:
             self.unknown.append(" ".join(command))
 
     def _add_options(self, arguments: Iterator[str]) -> None:
+        """Record the options of `init` or `plan`, such as `-var region=eu` or `-backend-config=prod.hcl`."""
         for argument in arguments:
             option, has_value, value = argument.lstrip("-").partition("=")
             if not has_value and option in _OPTIONS_WITH_VALUE:
@@ -168,13 +183,14 @@ class _Arguments:
                 self.unknown.append(f"-{option} {value}".strip())
 
     def _add_file(self, argument: str, paths: list[str], values: dict[str, str]) -> None:
+        """Move a file to the end of `paths`, and drop the earlier `values` that it overrides."""
         located = posixpath.normpath(posixpath.join(_ROOT, self.directory, argument))
         path = located.removeprefix(f"{_ROOT}/")
         if path not in self.files:
             self.unknown.append(f"{argument}, which is not a readable file in the repository")
             return
         paths[:] = [*(other for other in paths if other != path), path]
-        # The last argument wins on the command line, whereas a unit's values override all of its files.
+        # In `-var a=1 -var-file=f`, the file's `a` wins. In a unit, `variables` would win, so `a` must be dropped.
         for name in self.files[path]:
             values.pop(name, None)
 
@@ -234,6 +250,7 @@ def _problems(
     if not _VALID_WORKSPACE.fullmatch(workspace) or is_never_selected:
         text = f"Is the state in the workspace {workspace}? The Atlantis workflow does not select it by that name."
         yield question(text, "set spec.workspace to the workspace that has the state")
+    # `branch` is a regular expression. Ask only if it names neither main nor master, and is not `/.*/` or `/.+/`.
     if (branch := project.get("branch")) and not re.search(r"main|master|^/\.[*+]/$", str(branch)):
         text = f"Which branch deploys the module? Atlantis applies it only for branches that match {branch}."
         yield question(text, "set spec.source.revision of the Environment to that branch")
