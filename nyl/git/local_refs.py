@@ -11,9 +11,9 @@ from nyl.git.repository import ORIGIN, USUAL_BRANCHES, Repository, remote_name
 
 REF_FORMAT = "%(objectname)%09%(refname)"
 
-_SYMBOLIC = "ref: "
+_SYMBOLIC_REF_PREFIX = "ref: "
 
-_LOCAL = "refs/heads/"
+_BRANCH_PREFIX = "refs/heads/"
 
 
 def refs_below(repository: Repository, namespace: str) -> dict[str, str]:
@@ -48,18 +48,18 @@ def parse_refs(listing: bytes) -> dict[str, str]:
 def checked_out(repository: Repository) -> dict[str, Path]:
     """Return the working tree of each checked-out branch, by full ref name. Ignore deleted working trees."""
     if _keeps_files(repository):
-        return dict(_from_files(repository))
-    return dict(_from_git(repository))
+        return dict(_branches_from_head_files(repository))
+    return dict(_branches_from_worktree_list(repository))
 
 
 def known_default_branch(repository: Repository, recorded: str | None = None) -> str:
     """Return the first of: the remote's HEAD, `recorded`, an existing `main` or `master`, the current branch."""
-    tracked = f"refs/remotes/{remote_name(repository) or ORIGIN}/"
+    tracking_prefix = f"refs/remotes/{remote_name(repository) or ORIGIN}/"
     return (
-        _symbolic_target(repository, f"{tracked}HEAD", tracked)
+        _symbolic_target(repository, f"{tracking_prefix}HEAD", tracking_prefix)
         or recorded
-        or _conventional(repository, tracked)
-        or _checked_out(repository)
+        or _existing_usual_branch(repository, tracking_prefix)
+        or _current_branch_or_main(repository)
     )
 
 
@@ -68,27 +68,27 @@ def _keeps_files(repository: Repository) -> bool:
     return repository.config("extensions.refStorage") in (None, "files")
 
 
-def _from_files(repository: Repository) -> Iterator[tuple[str, Path]]:
+def _branches_from_head_files(repository: Repository) -> Iterator[tuple[str, Path]]:
     common = repository.common_dir
     if repository.config("core.bare") != "true":
-        own = repository.root if repository.git_dir == common else None
-        yield from _head(common, own or common.parent)
+        main_tree = repository.root if repository.git_dir == common else None
+        yield from _branch_of_worktree(common, main_tree or common.parent)
     for linked in common.glob("worktrees/*/gitdir"):
         tree = Path(os.fsdecode(linked.read_bytes()).strip()).parent
         if tree.is_dir():
-            yield from _head(linked.parent, tree)
+            yield from _branch_of_worktree(linked.parent, tree)
 
 
-def _head(git_dir: Path, tree: Path) -> Iterator[tuple[str, Path]]:
+def _branch_of_worktree(git_dir: Path, tree: Path) -> Iterator[tuple[str, Path]]:
     try:
         content = os.fsdecode((git_dir / "HEAD").read_bytes()).strip()
     except OSError:
         return
-    if content.startswith(_SYMBOLIC):
-        yield content.removeprefix(_SYMBOLIC).strip(), tree
+    if content.startswith(_SYMBOLIC_REF_PREFIX):
+        yield content.removeprefix(_SYMBOLIC_REF_PREFIX).strip(), tree
 
 
-def _from_git(repository: Repository) -> Iterator[tuple[str, Path]]:
+def _branches_from_worktree_list(repository: Repository) -> Iterator[tuple[str, Path]]:
     listing = os.fsdecode(repository.checked("worktree", "list", "--porcelain"))
     for block in listing.split("\n\n"):
         facts = dict(line.partition(" ")[::2] for line in block.splitlines())
@@ -102,15 +102,15 @@ def _symbolic_target(repository: Repository, symbolic: str, prefix: str) -> str 
     return ref.removeprefix(prefix) if result.code == 0 and ref.startswith(prefix) else None
 
 
-def _conventional(repository: Repository, tracked: str) -> str | None:
+def _existing_usual_branch(repository: Repository, tracking_prefix: str) -> str | None:
     existing = (
         name
         for name in USUAL_BRANCHES
-        for prefix in (tracked, _LOCAL)
+        for prefix in (tracking_prefix, _BRANCH_PREFIX)
         if repository.resolve(f"{prefix}{name}") is not None
     )
     return next(existing, None)
 
 
-def _checked_out(repository: Repository) -> str:
-    return _symbolic_target(repository, "HEAD", _LOCAL) or USUAL_BRANCHES[0]
+def _current_branch_or_main(repository: Repository) -> str:
+    return _symbolic_target(repository, "HEAD", _BRANCH_PREFIX) or USUAL_BRANCHES[0]

@@ -79,7 +79,7 @@ def initialize_anew(access: StateAccess, founder: InitRequest) -> StateRecord:
 
 def _create(
     access: StateAccess,
-    founder: InitRequest,
+    request: InitRequest,
     check_earlier_state: Callable[[StateAccess, RefTips], None],
     events: Callable[[Instant], tuple[Data, ...]],
 ) -> StateRecord:
@@ -96,13 +96,13 @@ def _create(
         record = StateRecord(
             access.refs.environment,
             now,
-            str(founder.identity),
+            str(request.identity),
             location_record(access),
             events(now),
-            project=founder.project,
-            preview=founder.preview,
+            project=request.project,
+            preview=request.preview,
         )
-        commits = _write_first_commits(access, tips, founder, record)
+        commits = _write_first_commits(access, tips, request, record)
         updates = [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()]
         result = access.push(updates, "state")
         if result.accepted:
@@ -122,7 +122,7 @@ def _create(
 
 
 def _write_first_commits(
-    access: StateAccess, tips: RefTips, founder: InitRequest, record: StateRecord
+    access: StateAccess, tips: RefTips, request: InitRequest, record: StateRecord
 ) -> dict[str, str]:
     """Write the commits that add state.yaml, and return them by state ref."""
     now = record.initialized_at
@@ -132,13 +132,13 @@ def _write_first_commits(
         # The random id distinguishes the commits of two inits in the same second.
         RUN_ID: new_nonce(),
         ENVIRONMENT: refs.environment,
-        RUNNER: founder.runner,
+        RUNNER: request.runner,
         EVALUATED_AT: now.iso_seconds(),
-        VERSION: founder.version,
+        VERSION: request.version,
         **({LOCAL: "true"} if access.is_local else {}),
     }
     message = format_transition(f"nyl: state init {refs.environment}", {}, trailers)
-    committer = Committer(founder.identity, now)
+    committer = Committer(request.identity, now)
     # Refs with the same tip receive the same commit. Two new refs have no tip, and so share their root commit.
     distinct_tips = list(dict.fromkeys(tips.at(ref) for ref in refs.state))
     specs = []

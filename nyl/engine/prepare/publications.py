@@ -140,7 +140,8 @@ def _fetch_until(workspace: Workspace, url: str, ref: str, deadline: float) -> F
     """Fetch a branch like `open_publication`, but give up at the `deadline` that `optional_fetches` passes."""
     time_limited = workspace.repository.with_deadline(deadline)
     refs: RefStore
-    if url:
+    is_other_repository = bool(url)
+    if is_other_repository:
         refs = mirror(time_limited, workspace.cache_folder, url)
     elif name := checked_remote_name(workspace.repository):
         refs = Remote(time_limited, name)  # `own_remote` would return the same remote without the deadline.

@@ -91,15 +91,20 @@ def attest(
     scope = ENVIRONMENT_SCOPE if request.unit is None else named_units(environment, [request.unit])[0]
     attester = find_requester(workspace, identity, request.attester, environment, lookup)
     recorder = _Recorder(workspace, store, request, scope, attester)
+
+    def record_under_lease(*, wait: bool) -> Report:
+        attempt = operation if wait else replace(operation, wait_lease=None)
+        return operate_on(workspace, store, attempt, recorder.change_under_lease)
+
     if not request.rejects_commit:
-        return operate_on(workspace, store, operation, recorder.store_result)
+        return record_under_lease(wait=True)
     # A `fail` for a named commit is always recorded, so first try to store it without waiting for the lease.
     try:
-        return operate_on(workspace, store, replace(operation, wait_lease=None), recorder.store_result)
+        return record_under_lease(wait=False)
     except LeaseUnavailable as error:
         # A state that is being moved would lose a commit that arrives in the meantime.
         if error.holder.operation == "state-move":
-            return operate_on(workspace, store, operation, recorder.store_result)
+            return record_under_lease(wait=True)
 
     # Another run has the lease, so announce the failure.
     snapshot = store.read()
@@ -112,7 +117,7 @@ def attest(
     # An announcement does not stop the units that require the attestation. With --wait-lease, also try to store it.
     if operation.wait_lease:
         with suppress(LeaseUnavailable):
-            operate_on(workspace, store, operation, recorder.store_result)
+            record_under_lease(wait=True)
             return report_of(operation, snapshot, change, landed)
     return report_of(operation, snapshot, replace(change, diagnostics=(_lease_warning(environment),)), landed)
 
@@ -127,7 +132,7 @@ class _Recorder:
     scope: str
     attester: Approver
 
-    def store_result(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
+    def change_under_lease(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
         """Store the result with the deployed receipts, or else announce a `fail` for a named commit."""
         request = self.request
         scope = self.scope
@@ -155,7 +160,7 @@ class _Recorder:
         new = {request.name: self._attestation(actor)}
         merged = merge_results(stored, subject, new)
         is_already_stored = merged is None
-        if is_already_stored and stored is not None and self._is_overruled(snapshot):
+        if is_already_stored and stored is not None and self._has_failed_since_pass(snapshot):
             merged = replace(stored, results={**stored.results, **new})
         return self._describe(DraftTransition(attestations={scope: merged} if merged else {}), extra_fields={})
 
@@ -203,7 +208,7 @@ class _Recorder:
         source = ", ".join(self.attester.by) or self.attester.source
         return Attestation(self.request.result, actor.at, source, self.request.reason, self.request.url)
 
-    def _is_overruled(self, snapshot: StateSnapshot) -> bool:
+    def _has_failed_since_pass(self, snapshot: StateSnapshot) -> bool:
         """Return whether a `fail` was announced after the stored pass, which must then be recorded again."""
         results = EvidenceLog(SettledStates(self.store, snapshot)).results(self.scope, self.request.name)
         newest = next(results, None) if self.request.result is AttestationResult.PASS else None

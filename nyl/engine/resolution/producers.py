@@ -164,8 +164,7 @@ def recorded_producer_receipt(
         return _without_receipt(address)
     if desired.lifecycle is not LifecycleState.HELD:
         # A consumer must not start to use resources that are about to be destroyed.
-        is_teardown_requested_or_started = is_permitted(desired)
-        if is_teardown_requested_or_started:
+        if _is_teardown_requested_or_started(desired):
             return Unavailable(f"{address} is being deleted")
         # A failed or uncertain execution may have changed the resources that the receipt describes. The condition of a
         # teardown is ignored, because earlier nyl releases recorded one even if the teardown had not started.
@@ -409,8 +408,7 @@ class ForeignProducers(Struct, dict=True):
     def _with_fix_if_leaving(self, producer: Unavailable, address: UnitAddress, document: DesiredUnit) -> Unavailable:
         """Add a fix if the producer was removed or is to be torn down, because waiting for it does not help then."""
         has_left = self._has_left(document)
-        is_teardown_requested_or_started = is_permitted(document)
-        if has_left or is_teardown_requested_or_started:
+        if has_left or _is_teardown_requested_or_started(document):
             fix = _fix_for_leaving_producer(address, document, has_left=has_left)
             return Unavailable(producer.reason, fix=fix, is_lasting=has_left)
         return producer
@@ -459,8 +457,9 @@ class ForeignProducers(Struct, dict=True):
         document = next(each for each in recorded.state.desired.values() if each.unit.uid == producer.provenance.uid)
         if next_deployment is None:
             return None
-        keeps_its_receipt = self._has_left(document) or recorded.is_unchanged(document, next_deployment.source.commit)
-        if not keeps_its_receipt:
+        next_commit = next_deployment.source.commit
+        may_run_again = not (self._has_left(document) or recorded.is_unchanged(document, next_commit))
+        if may_run_again:
             return None
         provide_again = f"let {environment}/{document.unit.name} provide it again and run "
         fix = Sentence("deploy a commit that does not read it, or ", provide_again, command("reconcile", environment))
@@ -488,6 +487,10 @@ class ForeignProducers(Struct, dict=True):
         return self._read[environment]
 
 
+def _is_teardown_requested_or_started(document: DesiredUnit) -> bool:
+    return is_permitted(document)
+
+
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:
     return (unit.api_version, unit.kind) == (document.unit.api_version, document.unit.kind)
 
@@ -512,7 +515,7 @@ def _removed(address: UnitAddress, environment: str) -> Unavailable:
 def _fix_for_leaving_producer(address: UnitAddress, document: DesiredUnit, *, has_left: bool) -> str:
     """Return the fix for a producer that is torn down, or that was removed before its last execution succeeded."""
     unit = document.unit
-    is_teardown_only_requested = is_permitted(document) and not is_in_progress(document)
+    is_teardown_only_requested = _is_teardown_requested_or_started(document) and not is_in_progress(document)
     if is_teardown_only_requested:
         return Sentence("withdraw the request for its teardown with ", abandon_command(unit))
     if has_left:

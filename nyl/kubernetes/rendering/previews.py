@@ -14,7 +14,7 @@ from nyl.kubernetes.declared.group_releases import GroupRelease
 from nyl.kubernetes.model.manifests import BUILT_IN_SCOPES, DELETE_HOOKS, KindScope, Manifest, kind_of
 from nyl.kubernetes.model.resources import NamespaceOwnerKind
 
-_NAME = "{{ target.metadata.name }}"
+_NAME_TEMPLATE = "{{ target.metadata.name }}"
 _CONFIRMATIONS = {"Prune=confirm", "Delete=confirm"}
 _PROTECTIONS = {"Prune=false", "Delete=false"}
 _DESELECT = "leave its ApplicationGroup out of the target's `applicationGroupSelector`"
@@ -40,7 +40,7 @@ class PreviewScope(Struct, frozen=True):
 
         Delete hooks are omitted, because one that outlives its namespace would block the removal.
         """
-        kept = tuple(_without_obstacles(each) for each in manifests if not _runs_only_on_deletion(each))
+        kept = tuple(_without_deletion_obstacles(each) for each in manifests if not _runs_only_on_deletion(each))
         problems = Problems()
         for namespace in namespaces:
             for error in self._namespace_errors(namespace, at):
@@ -54,8 +54,10 @@ class PreviewScope(Struct, frozen=True):
 
     def _namespace_errors(self, namespace: str, at: Location) -> Iterator[NylError]:
         if not self._owns(namespace):
-            fix = f"end the namespace with `-{_NAME}`, as in the group's `destinationNamespace`, or {_DESELECT}"
-            yield _error(at, f"the Release uses the namespace {namespace}, which {self._is_foreign}", fix)
+            fix = (
+                f"end the namespace with `-{_NAME_TEMPLATE}`, as in the group's `destinationNamespace`, or {_DESELECT}"
+            )
+            yield _error(at, f"the Release uses the namespace {namespace}, which {self._does_not_belong}", fix)
         elif namespace in self.external:
             problem = f"the namespace {namespace} is `External`, so it would remain after preview {self.name}"
             yield _error(at, problem, "give it a `Release` or `Dedicated` owner in the group's `sharedNamespaces`")
@@ -68,7 +70,9 @@ class PreviewScope(Struct, frozen=True):
         subject = _describe(manifest)
         if kind == ("", "Namespace"):
             if not self._owns(str(metadata.get("name"))):
-                yield _error(manifest.location, f"{subject} {self._is_foreign}", f"end its name with `-{_NAME}`")
+                yield _error(
+                    manifest.location, f"{subject} {self._does_not_belong}", f"end its name with `-{_NAME_TEMPLATE}`"
+                )
             elif protection := _protection(manifest):
                 problem = f"{subject} has `{protection}`, so it would remain after preview {self.name}"
                 yield _error(manifest.location, problem, "omit that annotation in previews")
@@ -76,7 +80,7 @@ class PreviewScope(Struct, frozen=True):
             problem = f"{subject} is cluster-scoped, so preview {self.name} would share it with other environments"
             yield _error(manifest.location, problem, f"omit the object in previews, or {_DESELECT}")
         elif namespace and not self._owns(str(namespace)):
-            problem = f"{subject} is in the namespace {namespace}, which {self._is_foreign}"
+            problem = f"{subject} is in the namespace {namespace}, which {self._does_not_belong}"
             yield _error(manifest.location, problem, "remove the namespace, so that the object uses the Release's")
 
     def _host_errors(self, manifest: Manifest) -> Iterator[NylError]:
@@ -84,13 +88,13 @@ class PreviewScope(Struct, frozen=True):
             if self.name not in host:
                 served = "every host" if host == _ANY_HOST else host
                 problem = f"{_describe(manifest)} serves {served}, so preview {self.name} could take others' traffic"
-                yield _error(manifest.location, problem, f"set a host that contains `{_NAME}`")
+                yield _error(manifest.location, problem, f"set a host that contains `{_NAME_TEMPLATE}`")
 
     def _owns(self, namespace: str) -> bool:
         return namespace.endswith(f"-{self.name}")
 
     @property
-    def _is_foreign(self) -> str:
+    def _does_not_belong(self) -> str:
         return f"does not belong to preview {self.name}"
 
 
@@ -110,7 +114,7 @@ def _runs_only_on_deletion(manifest: Manifest) -> bool:
     return False
 
 
-def _without_obstacles(manifest: Manifest) -> Manifest:
+def _without_deletion_obstacles(manifest: Manifest) -> Manifest:
     """Remove the delete events and the confirmations from an object's annotations."""
     for key, unwanted in {**DELETE_HOOKS, ANNOTATION: _CONFIRMATIONS}.items():
         options = split_options(manifest.annotation(key))
@@ -137,16 +141,20 @@ def _hosts(value: Mapping[str, Any]) -> list[Any]:
         case ("networking.k8s.io", "Ingress"):
             return [_field(rule).get("host") or _ANY_HOST for rule in _items(spec, "rules") or [{}]]
         case ("gateway.networking.k8s.io", "HTTPRoute" | "GRPCRoute" | "TLSRoute"):
-            is_shared = any(_field(parent).get("namespace") for parent in _items(spec, "parentRefs"))
-            return _items(spec, "hostnames") or ([_ANY_HOST] if is_shared else [])
+            parent_has_namespace = any(_field(parent).get("namespace") for parent in _items(spec, "parentRefs"))
+            return _items(spec, "hostnames") or ([_ANY_HOST] if parent_has_namespace else [])
         case ("route.openshift.io", "Route"):
             return [spec["host"]] if spec.get("host") else []
         case ("networking.istio.io", "VirtualService"):
             return _items(spec, "hosts") if any(each != "mesh" for each in _items(spec, "gateways")) else []
         case ("traefik.io", "IngressRoute" | "IngressRouteTCP"):
-            rules = (_TRAEFIK_MATCHER.findall(str(_field(route).get("match"))) for route in _items(spec, "routes"))
-            return [host.strip('`" ') for hosts in rules for host in ",".join(hosts or _ANY_HOST).split(",")]
+            return [host for route in _items(spec, "routes") for host in _traefik_hosts(_field(route).get("match"))]
     return []
+
+
+def _traefik_hosts(rule: object) -> list[str]:
+    argument_lists = _TRAEFIK_MATCHER.findall(str(rule)) or [_ANY_HOST]
+    return [host.strip('`" ') for arguments in argument_lists for host in arguments.split(",")]
 
 
 def _field(value: Any, key: str | None = None) -> Mapping[str, Any]:

@@ -56,7 +56,7 @@ class _Branch(Struct, frozen=True):
     commits: tuple[str, ...]
     """The commits from the tip back to `last_transition`. Other environments may have written the newer ones."""
     last_transition: _Commit
-    other_tip: str | None
+    read_from_other: str | None
     """The tip of the other branch that `last_transition` read, according to its trailer."""
 
     @property
@@ -114,11 +114,12 @@ class BranchComparison(Struct, frozen=True):
         if desired.last_transition.key == observed.last_transition.key:
             return None
         for behind, ahead in ((observed, desired), (desired, observed)):
-            if ahead.other_tip in behind.commits:
+            has_no_transition_since_read = ahead.read_from_other in behind.commits
+            if has_no_transition_since_read:
                 # The last transition is on one branch only. That is correct if it had nothing to write to the other.
                 return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
         # Neither branch ends where the other read it. In a shallow clone, `is_ancestor` could miss an older commit.
-        if desired.other_tip or observed.other_tip:
+        if desired.read_from_other or observed.read_from_other:
             fetch_history()
         return self._compare_ancestry(desired, observed)
 
@@ -127,7 +128,7 @@ class BranchComparison(Struct, frozen=True):
         losses = [
             (behind, ahead)
             for behind, ahead in ((observed, desired), (desired, observed))
-            if ahead.other_tip and not is_ancestor(self.repository, ahead.other_tip, [behind.tip])
+            if ahead.read_from_other and not is_ancestor(self.repository, ahead.read_from_other, [behind.tip])
         ]
         # If neither branch has what the other read, both were rewritten together and their commit IDs changed.
         if len(losses) != 1:
@@ -143,7 +144,7 @@ class BranchComparison(Struct, frozen=True):
         for commit in self._walk(ahead.last_transition.oid):
             if commit.key == behind.last_transition.key:
                 return commit.oid
-        return behind.other_tip
+        return behind.read_from_other
 
     def _has_outdated_ids(self, behind: _Branch, ahead: _Branch) -> bool:
         """Check whether the newest transition on both branches has different commit IDs in its two messages.
@@ -164,7 +165,9 @@ class BranchComparison(Struct, frozen=True):
             if ENVIRONMENT not in commit.trailers:
                 return None
             if commit.trailers[ENVIRONMENT] == self.refs.environment and self._may_change_state(commit):
-                return _Branch(ref, tuple(commits), last_transition=commit, other_tip=commit.trailers.get(read_trailer))
+                return _Branch(
+                    ref, tuple(commits), last_transition=commit, read_from_other=commit.trailers.get(read_trailer)
+                )
         return None
 
     def _may_change_state(self, commit: _Commit) -> bool:
@@ -212,8 +215,8 @@ def _is_lost_from_observed(state: StateDocuments, unit: str, entry: Mapping[str,
             return observed is None or observed.receipt is None or observed.receipt.run != entry.get("run")
         case "failed" | "uncertain":
             # A teardown can fail before it starts, which records no condition. No uid means no incarnation.
-            is_active = desired is not None and desired.unit.uid is not None and desired.deletion is None
-            return is_active and (observed is None or observed.condition is None)
+            needs_condition = desired is not None and desired.unit.uid is not None and desired.deletion is None
+            return needs_condition and (observed is None or observed.condition is None)
     return False
 
 
