@@ -144,12 +144,13 @@ def list_environments(workspace: Workspace, names: Sequence[str]) -> list[Listed
     listed = [_listed_environment(declared[name]) for name in selected if name in declared]
     states = States(workspace)
     uses_previews = workspace.worktree.has_templates  # Previews are created from templates.
+    selects_preview = any(name not in declared for name in selected)
     previews = []
     if names:
-        if any(name not in declared for name in selected):  # A selected name that is not declared is a preview's.
+        if selects_preview:
             previews = [each for each in _fetch_previews(states) if each.environment in names]
     else:
-        if uses_previews:
+        if selects_preview or uses_previews:
             previews = _fetch_previews(states)
         for name, refs in states.undeclared_states().items():
             listed.append(ListedEnvironment(name, {}, "not declared", refs.desired_ref, refs.observed_ref, file=None))
