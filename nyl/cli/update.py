@@ -183,5 +183,6 @@ def _source_locks_text(report: "Report") -> str:
     return table(("FILE", "OWNER", "REVISION", "OLD", "NEW"), rows)
 
 
-# Earlier releases had a package here. Python looks for its modules only if `__path__` exists.
+# In earlier releases, this was a package. `nyl._moved` keeps the import of `nyl.cli.update.source_locks` working, but
+# Python asks it for a submodule only if `__path__` exists.
 __path__: list[str] = []

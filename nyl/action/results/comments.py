@@ -4,8 +4,10 @@ Suppose that a reconcile of `staging` stops for an approval. `with_undeployed` w
 `with_approval_steps` explains how to approve. `step_comment` then returns the text to post.
 
 Each `with_*` function returns a changed `StepReport`. Its `markdown` is the pull request comment, its `summary` is the
-job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report. An
-*operation*, such as `rollback`, is a task of the `nyl-operate` workflow.
+job summary, and its `report` has the command's diagnostics. A `document` is the command's whole JSON report.
+
+`inputs.operation` is the step's nyl command, such as `plan`. `inputs.operation_name` is the *operation* that a person
+has selected in the `nyl-operate` workflow, such as `rollback`.
 """
 
 from collections.abc import Sequence
@@ -42,12 +44,13 @@ _LONGEST_OMISSIONS = 2_000
 def step_comment(step: StepReport, number: int) -> str:
     """Return the comment for pull request `number`, or '' for none.
 
-    With the input `compare`, a merge's plan is compared with the pull request's, and is posted if it differs or fails.
+    With the input `compare`, a step plans a merge commit and compares that plan with the merged pull request's. The
+    pull request then gets a comment only if the plans differ or the step has failed.
     """
     if step.comparison is None:
         return step.markdown
     comparison_by_pull_request = step.comparison.requests
-    # If the comparison was not possible, there is only a general note that says why.
+    # If the plans could not be compared, the pull request has no entry, and `step.comparison` itself says why.
     comparison = comparison_by_pull_request.get(number, step.comparison)
     if comparison.differs or has_failed(step):
         return f"{comparison.markdown}\n\n{step.markdown}"
@@ -67,13 +70,11 @@ def bare_summary(inputs: ActionInputs, exit: Exit) -> str:
 
 
 def with_undeployed(inputs: ActionInputs, step: StepReport, process: Surroundings, *, stops_job: bool) -> StepReport:
-    """Name the environments that this run does not deploy. `stops_job` is whether the step fails its job.
-
-    `omitted_pipelines` is a note about the groups of environments that the run left out. It is added only to the
-    comment. The step that selected the groups writes it to its own summary.
-    """
+    """Name the environments that this run does not deploy. `stops_job` is whether the step fails its job."""
     if stops_job and (alert := later_stages_alert(inputs, process)):
         step = with_alert(step, alert)
+    # This note lists the groups of environments that the run left out. It goes only into the comment, because the step
+    # that selected the groups writes it to its own summary.
     if inputs.omitted_pipelines:
         note = clipped(inputs.omitted_pipelines, _LONGEST_OMISSIONS)
         step = replace(step, markdown=f"{step.markdown.rstrip()}\n\n> [!NOTE]\n> {note}\n")
@@ -195,8 +196,9 @@ def has_pause_alert(step: StepReport, severity: Severity) -> bool:
 def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document, process: Surroundings) -> StepReport:
     """Extend the summary of the operation `deploy` or `rollback`, which deploys a chosen commit to one environment.
 
-    Its plan step tells the reviewers what they approve, and its reconcile step explains how to approve waiting units.
-    Both can end with notes on which deployment will replace the commit, and on later environments' waiting jobs.
+    The operation has two steps. The plan's summary tells the reviewers what they approve, and the reconcile's explains
+    how to approve waiting units. Both can end with two notes: which later deployment will replace the commit, and that
+    later environments may still have waiting jobs.
     """
     from nyl.action.stages.stage_facts import later_environments
     from nyl.report.markdown.deploy_steps import duration_note, later_stages_note, plan_note, result_steps
@@ -209,7 +211,8 @@ def with_deploy_steps(inputs: ActionInputs, step: StepReport, document: Document
     context = markdown_context(process.environ)
     is_plan = inputs.operation is Operation.PLAN
 
-    # A rollback that stops before its first change has no pause yet, but the run that continues it starts one.
+    # A pause keeps the commit deployed, so `duration_note` then does not warn about the next merge. A rollback that
+    # stops before its first change has no pause yet, but the run that continues it starts one.
     is_unfinished_reconcile = not is_plan and document["exit"] != Exit.OK
     may_pause = is_unfinished_reconcile or has_pause_alert(step, Severity.WARNING)
     closing_notes = duration_note(workspace.worktree.environments[environment], context, may_pause=may_pause)

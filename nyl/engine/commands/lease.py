@@ -48,8 +48,8 @@ def break_lease(
 def show_lease(workspace: Workspace, environment: str) -> Report:
     """Report the lease, the run refs, and the breaks that no transition commit has recorded yet. Takes no lock.
 
-    A run that was already imported is listed under `evidence` if nyl keeps it for `nyl recover --accept`, because an
-    uncertain unit may need one of its checkpoints.
+    A runner that seemed dead may still finish a unit that nyl has since marked as uncertain. nyl keeps such a run as
+    `evidence`, so that `nyl recover --accept` can use its checkpoint.
     """
     access = recorded_store(workspace, environment).access
     tips = access.look()  # One fetch returns the commits of all the environment's refs.

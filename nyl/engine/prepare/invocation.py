@@ -3,6 +3,9 @@
 Take `nyl reconcile -e prod -e shared`, where a unit of `prod` reads an output of `shared`. `open_invocation` renders
 both and puts `shared` first. The command then calls `Invocation.prepare` to validate each environment.
 
+The `Invocation` also has what the environments share while they run: the state stores, the policies, the worker threads
+and the *slots*, which are working directories that serve one unit at a time.
+
 A "promotion path" is a PromotionPath resource, which passes versions from one environment to the next.
 """
 
@@ -87,10 +90,10 @@ class Invocation(Struct, dict=True):
 
     @cached_property
     def _policies(self) -> "PolicySet | None":
-        """The policies of the checkout, together with those of a second commit if there is one.
+        """The policies of the checked-out commit, together with those of its *base* if it has one.
 
-        In a pull request, that is the base branch. Otherwise it can be a newer tip of the default branch, so that an
-        outdated checkout does not escape the policies that were added since.
+        A pull request's base is the branch that it targets. An outdated checkout's base is the newer tip of the default
+        branch, so that the checkout does not escape the policies that were added since.
         """
         workspace = self.workspace
         # `updated_merge` replaces HEAD in a pull request whose base branch has moved.
@@ -101,7 +104,8 @@ class Invocation(Struct, dict=True):
         if not self.base_branch and not self.snapshot_commit:
             default_tip = self._newer_tip_with_policies(commit)
         has_base = bool(self.base_branch or default_tip)
-        with suppress(NylError):  # `PolicySet` decides whether the error affects a policy
+        # If the project has an error, go on to `PolicySet`, which decides whether that error affects a policy.
+        with suppress(NylError):
             if not has_base and not workspace.project_at(commit).policies:
                 return None
         from nyl.engine.prepare.policies import PolicySet
@@ -258,14 +262,15 @@ def open_invocation(
     invocation = Invocation.unrendered(workspace, author, concurrency)
     invocation.snapshot_commit = snapshot.commit if snapshot else None
     rendered: dict[str, RenderedEnvironment] = {}
-    invocation.states.batch(environment.name for environment in selected)  # one fetch for all promotion records
+    # During this loop, the first read of a promotion record fetches the states of all selected environments together.
+    invocation.states.batch(environment.name for environment in selected)
     for declared in selected:
         try:
             source = _choose_source(invocation, declared, choice, snapshot, requires_promotion, promotions or {})
             rendered[declared.name] = render_environment(workspace, declared, source, invocation.sources)
         except NylError as error:
             invocation.failures[declared.name] = error.about(environment=declared.name)
-    invocation.states.batch(())  # Later fetches no longer include the states of all selected environments.
+    invocation.states.batch(())  # Stop fetching them together.
     invocation.rendered = rendered
     invocation.producers = _producers(invocation, [environment.name for environment in selected])
     invocation.order = order_environments(invocation.producers)
@@ -317,10 +322,10 @@ def _choose_source(
 
 
 def planned_first_stage(project: Project, environment: Environment, branch: str | None) -> str | None:
-    """Return the start of an environment's chain of promotions, if pull requests into `branch` plan the environment.
+    """Return the environment that first deploys a pull request into `branch`, if that request also plans `environment`.
 
-    Suppose that versions are promoted from dev to staging to prod. The result for prod is `dev` if dev deploys
-    `branch`, and the path to prod sets `planPullRequests`. Otherwise it is None.
+    Suppose that versions are promoted from dev to staging to prod. Pull requests plan prod if dev deploys `branch`, and
+    the path to prod sets `planPullRequests`. The result for prod is then `dev`, and otherwise None.
     """
     path = source_path(project, environment)
     if branch is None or path is None or not path.plan_pull_requests:

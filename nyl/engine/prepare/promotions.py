@@ -206,7 +206,10 @@ def unpromoted_values_notice(prepared: PreparedEnvironment, declared: Environmen
 
 
 def restores_promoted_commit(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> bool:
-    """Return whether the promoted commit replaces another recorded one, such as a hotfix."""
+    """Return whether the run deploys the promoted commit although the state records another one.
+
+    That is the case after a hotfix with --source, and also in the first run after the promotion of a new commit.
+    """
     source = prepared.source
     stored = snapshot.environment_record
     return source.promotion is not None and stored is not None and stored.source_commit != source.commit

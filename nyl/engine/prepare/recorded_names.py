@@ -79,13 +79,14 @@ class RecordedNames:
         return name if is_current_name else None
 
     def name_of(self, uid: str | None) -> str | None:
-        """Return the current name of an incarnation, or None if this state does not record it."""
+        """Return the current name of the unit with this ID, which a rename keeps, or None if the state lacks it."""
         return self._names_by_uid.get(uid)
 
     def used_as(self, producer: Producer, commits: Collection[str]) -> set[str]:
-        """Return the current names of the units that may be the `producer` that a consumer has recorded.
+        """Return the current names of the units that a consumer may use as its recorded `producer`.
 
-        The consumer was deployed from one of `commits`. An unknown name in this environment is returned unchanged.
+        The consumer was deployed from one of `commits`. For the producer `net`, the result is `{"lan"}` for A, and
+        `{"lan", "net"}` for A and C. An unknown name in this environment is returned unchanged.
         """
         if producer.uid in self._names_by_uid:
             return {self._names_by_uid[producer.uid]}

@@ -2,7 +2,7 @@
 
 A *tree* is the directory of Kubernetes manifests that nyl renders for a DeploymentTarget, such as `prod/` on the branch
 `deploy`. Its *index*, `_nyl/index.json`, records the project that wrote it. If a unit publishes the tree, the index
-also records that unit as its *owner*: the unit's environment, its uid, and the location of its state.
+also records that unit as its *owner*: the unit's environment, its uid, and the location of its state (`place`).
 
 * `check_unowned` stops `nyl publish-tree` from changing a unit's tree. `find_owner` looks for that unit in the states.
 * `check_published_project` stops a project from changing another project's tree on a branch.
@@ -76,9 +76,12 @@ def check_unowned(workspace: Workspace, published: PublishedFolder) -> None:
 def find_owner(workspace: Workspace, index: Index) -> Incarnation:
     """Look for a tree's owner in the states and run refs of the project's environments.
 
-    The result has the unit's current name and environment if it is found. The owner is also assumed to exist if a state
-    cannot be read, its Environment is no longer declared, or it may belong to another project. `obstacle` then has that
-    reason, and `way_out` the fix.
+    The returned `Incarnation` describes one of three outcomes:
+
+    * The owner was found. `unit` and `environment` are its current names.
+    * The owner was removed. `exists` is false.
+    * The owner is assumed to exist, because a state cannot be read, its Environment is no longer declared, or it may
+      belong to another project. `obstacle` is that reason, and `way_out` is the fix.
     """
     owner = index.owner
     if owner is None:

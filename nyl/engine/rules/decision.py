@@ -22,6 +22,9 @@ Some changes do not run a unit:
 "Repair" has two meanings. A *drift repair* runs a unit to undo its drift. The type `Repair` and the fields `repair` and
 `repaired` instead record that a person changed a unit manually with `nyl exec`.
 
+A *fingerprint* is the part of an execution key that takes a command or a rendering to compute. Without it, the key is
+unknown, and `decide_unevaluated` and `permit_unevaluated` apply instead of `decide` and `permit`.
+
 See docs/concepts/how-nyl-works.md, docs/guide/approvals.md and docs/operations/drift.md.
 """
 
@@ -178,7 +181,7 @@ class Candidate(Struct, frozen=True):
     fresh: bool = False
     """Whether this run wrote the receipt, which satisfies --reapply."""
     policy: ApprovalPolicy | None = None
-    """The unit's `spec.approval`."""
+    """The unit's `spec.approval`. It is unrelated to `RecoveryPolicy`, and to the policies that check plans."""
     replanned: str | None = None
     """The digest of the change planned in this run, if it differs from the approved one."""
     repair: Repair | None = None
@@ -192,6 +195,9 @@ class Candidate(Struct, frozen=True):
     def current(self) -> bool:
         """Whether the receipt is current."""
         return self.decision.status is DecisionStatus.CURRENT
+
+
+# Whether a unit has work
 
 
 def decide(
@@ -375,6 +381,9 @@ def _uncertain(reason: str) -> Decision:
     return Decision(DecisionStatus.UNCERTAIN, reason, stop=Stop(Cause.UNCERTAIN, reason))
 
 
+# Whether this run may start that work
+
+
 def permit(candidate: Candidate, rules: RunRules) -> Decision:
     """Apply drift repair, --reapply and approval rules to a decision.
 
@@ -423,7 +432,7 @@ def _permit_ready(candidate: Candidate, rules: RunRules) -> Decision:
     """Check the approval of a unit that has to run, and decide whether its execution also undoes drift."""
     decision = candidate.decision
     has_drift = candidate.drift is not None
-    # The unit's inputs have not changed, so it retries a failed drift repair. That must not bypass its approval.
+    # The receipt has the current key, so the work is to retry a failed drift repair. That must not bypass its approval.
     retries_drift_repair = has_drift and candidate.keyed
     if retries_drift_repair:
         decision = replace(decision, drifted=True)
@@ -517,6 +526,9 @@ def _awaiting(decision: Decision, stop: Stop) -> Decision:
     return replace(decision, status=DecisionStatus.AWAITING_APPROVAL, reason=reason, stop=stop)
 
 
+# Forward-only units
+
+
 def forward_only_commit(
     spec: Mapping[str, Any], recorded: DesiredUnit | None, observed: ObservedUnit | None, driver: Driver | None = None
 ) -> str | None:
@@ -586,6 +598,9 @@ def lost_history_warning(environment: str, unit: str, commit: str, source: str) 
     return Diagnostic(Code.SOURCE_MISSING, message, fix, Severity.WARNING, environment, unit)
 
 
+# Changes that keep a receipt current
+
+
 def key_for_receipt(
     driver: Driver,
     spec: Mapping[str, Any],
@@ -595,8 +610,9 @@ def key_for_receipt(
 ) -> str:
     """Return the execution key, or the receipt's key if only unused files or `sensitive` marks differ.
 
-    Marking an output as `sensitive` changes the key, and stored keys prevent leaving the mark out of it. This therefore
-    tries the keys that the spec may have had before the marks were added. A unit that is safe to repeat just runs.
+    Marking an output as `sensitive` changes the key, and leaving the mark out of the hash would invalidate existing
+    receipts. Instead, this tries the keys that the spec may have had without some of its marks. A unit that is safe to
+    repeat just runs.
     """
     key = execution_key(driver, spec, inputs)
     if receipt is None or receipt.execution_key == key:

@@ -1,4 +1,8 @@
-"""Read project files from a commit or the working tree, and record reads to validate cached results."""
+"""Read project files from a commit (`CommitTree`) or the working tree (`WorktreeTree`), through one interface.
+
+To cache a result such as rendered manifests, read its files through a `RecordingTree`, and store its `reads` with the
+result. The result is still valid for another tree if `reads.hold_in(tree)` is true.
+"""
 
 import hashlib
 import os
@@ -329,4 +333,4 @@ def _digest(lines: Iterator[str]) -> str:
     return hashlib.sha256("\0".join(lines).encode(errors="surrogateescape")).hexdigest()
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # Keep the names that earlier releases defined here importable.

@@ -1,4 +1,13 @@
-"""Formatting and parsing of transition commit messages: a headline, a YAML summary and trailers.
+"""Format and parse the message of a transition commit: a headline, a YAML summary and trailers. For example, abridged:
+
+    nyl: reconcile dev (1 executed)
+
+    units:
+      db: {"result":"executed"}
+    imported: []
+
+    Nyl-Operation: reconcile
+    Nyl-Environment: dev
 
 Unit names and reasons are arbitrary text. Unsafe values are written as one-line JSON strings, so that they can neither
 break the summary nor look like a trailer.
@@ -35,7 +44,7 @@ _UNSAFE = re.compile("[\\x7f-\\x9f\\u2028\\u2029\\ufeff\\ufffe\\uffff]")
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
 _TRAILER = re.compile(r"([A-Za-z][A-Za-z0-9-]*): (.*)")
 _SOURCE_OVERRIDE = re.compile(r"^\s*sourceOverride:", re.MULTILINE)
-_UNIT_RESULT = re.compile(r"^  (.+?): (\{.*\})$", re.MULTILINE)
+_UNIT_RESULT = re.compile(r"^  (.+?): (\{.*\})$", re.MULTILINE)  # a line under `units:`
 
 
 class TransitionRecord(Struct, frozen=True):
@@ -77,7 +86,7 @@ def format_transition(headline: str, summary: Mapping[str, object], trailers: Ma
 
 
 def with_trailers(trailers: Mapping[str, str], read_desired: str, read_observed: str) -> dict[str, str]:
-    """Insert the Nyl-Read-* trailers after the source commit's."""
+    """Add the Nyl-Read-* trailers, the state commits that a run started from, before the closing trailers or last."""
     read = {READ_DESIRED: read_desired, READ_OBSERVED: read_observed}
     merged: dict[str, str] = {}
     for name, value in trailers.items():
@@ -119,6 +128,7 @@ def _inline_json(value: object) -> str:
 
 
 def _summary_lines(name: str, value: object) -> list[str]:
+    """Format one key of the summary. `units` gets a line per unit, and any other key a single line."""
     if name == "units" and isinstance(value, Mapping) and value:
         return ["units:", *(f"  {_yaml_string(unit)}: {_inline_json(result)}" for unit, result in value.items())]
     if isinstance(value, Sequence) and not isinstance(value, str) and all(isinstance(item, str) for item in value):
@@ -127,6 +137,7 @@ def _summary_lines(name: str, value: object) -> list[str]:
 
 
 def _yaml_string(text: str) -> str:
+    """Leave a word such as `db` unquoted. Quote any other text, such as `no`, which YAML may read as a boolean."""
     plain = _UNQUOTED_STRING.fullmatch(text) and text.lower() not in _YAML_KEYWORDS
     return text if plain else _inline_json(text)
 

@@ -1,5 +1,12 @@
-"""Find the files that a Terragrunt unit reads: its configuration, the files that it refers to, and its module.
+"""Find the files that a Terragrunt unit reads, which go into its execution key and its checkout.
 
+Suppose that `live/app/terragrunt.hcl` includes `root.hcl`, and sets `terraform.source` to `../../modules/app`:
+
+1. `_read_config` finds both `.hcl` files. `config.reads` collects the files, and the paths that cannot be resolved.
+2. `_injected_module_sources` finds any `module` blocks that Terragrunt generates in or copies into `modules/app`.
+3. `_add_source_modules` finds `modules/app`. It is analyzed like a Terraform unit, as are the modules from step 2.
+
+In the result, `required` has the files that the unit reads, and `possible` those that it may read.
 In an evaluated path, `CLONE` stands for the repository root, and `ANY` for text that nyl cannot determine.
 """
 
@@ -19,6 +26,7 @@ from nyl.units.terraform.analysis.terragrunt.exclusions import find_exclusion
 from nyl.units.terraform.analysis.terragrunt.state import SET_VALUE, passed_state_variables
 from nyl.units.terraform.analysis.values import ANY, CLONE
 
+# Captures `../vpc` in `module "vpc" { source = "../vpc" }`.
 _LOCAL_MODULE_SOURCE = re.compile(r'\bmodule\b[^{\n]*\{.*?\bsource"?\s*[=:]\s*"(\.\.?/[^"]*)"', re.DOTALL)
 _DATA_SOURCE = re.compile(r'^\s*data\s+"', re.MULTILINE)
 
@@ -32,15 +40,14 @@ def discover_terragrunt_inputs(
     if directory is None:
         return DiscoveredInputs()
     config = _read_config(tree, directory, spec, program)
-    injected_sources = _injected_module_sources(
-        config
-    )  # before the module's files are added, because `analyze` follows their calls
+    # Do this before `_add_source_modules` adds the module's own files to `config.reads`. `analyze` searches those.
+    injected_sources = _injected_module_sources(config)
     location = Location(config.path)
 
     def analyze(module_directory: str) -> DiscoveredInputs:
         return discover_inputs(_module_spec(spec, module_directory), program, source, project)
 
-    # A call may refer to a generated directory. Looking it up separately keeps it out of the warnings.
+    # An injected source may be a generated directory. In `config.reads`, it would cause a missing-module warning.
     unreported_reads = FileReads(tree, directory, program)
     modules: list[DiscoveredInputs] = []
     for root in _add_source_modules(config, spec):
@@ -78,7 +85,7 @@ def _add_source_modules(config: TerragruntConfig, spec: Mapping[str, Any]) -> li
     modules = []
     for path in config.sources:
         if path.startswith(ANY):
-            config.reads.unbounded.add(location)
+            config.reads.unbounded.add(location)  # The path could refer to any file.
         elif path.startswith(CLONE):
             from_root = path[len(f"{CLONE}/") :]
             modules += config.reads.modules(caller="", source=f"./{from_root}", location=location)
@@ -89,7 +96,7 @@ def _add_source_modules(config: TerragruntConfig, spec: Mapping[str, Any]) -> li
 
 
 def _has_outside_inputs(config: TerragruntConfig) -> bool:
-    """Return whether the configuration runs a command, reads outputs or data sources, or has an unpinned module."""
+    """Return whether the plan depends on data outside the commit, such as a command's output or an unpinned module."""
     reads_outputs = any(each.name and each.is_enabled for each in config.dependencies)
     generates_data = any(map(_DATA_SOURCE.search, _generated_texts(config)))
     return bool(config.commands) or reads_outputs or generates_data or _has_unpinned_source(config)
@@ -109,13 +116,14 @@ def _injected_module_sources(config: TerragruntConfig) -> set[str]:
     def sources(content: bytes) -> list[str]:
         return _LOCAL_MODULE_SOURCE.findall(content.decode(errors="replace"))
 
+    # The pattern also matches inside a name, as in `main.tf.json`. `parse` caches its results under the given key.
     paths = (path for path in config.reads.required if re.search(r"\.(tf|tofu|tpl|tmpl)", path))
     files = config.reads.tree.parse("terragrunt-module-calls/1", paths, sources)
     return set[str]().union(*files.values(), *map(_LOCAL_MODULE_SOURCE.findall, _generated_texts(config)))
 
 
 def _module_spec(spec: Mapping[str, Any], directory: str) -> Mapping[str, Any]:
-    """Describe the module as a root module whose variables Terragrunt may set to any value."""
+    """Describe the module as a root module whose variables Terragrunt may set to any value, through `TF_VAR_*`."""
     return {**spec, "source": {"path": f"/{directory}"}, "env": {"optional": ["TF_*"]}}
 
 
@@ -129,7 +137,7 @@ def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Dia
         first_command_by_file = {location.file: location for location in last_to_first}
         for location in first_command_by_file.values():
             yield untracked_warning(location, "nyl cannot determine which files `run_cmd` reads.", fix)
-        # `unread` has every file or reference that could not be followed, including those reported above.
+        # `unread` has the invalid files and unknown paths. Skip those that already have a warning from above.
         for location in config.unread - config.reads.unbounded - config.syntax_errors:
             yield untracked_warning(location, "nyl cannot determine which files this configuration reads.", fix)
     for name in passed_state_variables(config, spec):
