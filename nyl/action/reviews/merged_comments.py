@@ -115,25 +115,27 @@ class MergedPlans:
         runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
         unfinished_units = set(planned)
         # The newest transitions come first, so each one that was read so far includes the current one's results.
-        transitions_read = frozenset[str]()
+        this_and_later_commits = frozenset[str]()
         for transition in islice(transitions, _MAX_TRANSITIONS):
-            transitions_read |= {transition.commit}
+            this_and_later_commits |= {transition.commit}
             time = transition.at.ns / 1e9
             for unit in unfinished_units:
-                runs[unit] += self._runs_in(transition, planned[unit].names, transitions_read)
+                runs[unit] += self._runs_in(transition, planned[unit].names, this_and_later_commits)
             unfinished_units = {unit for unit in unfinished_units if _needs_earlier_runs(runs[unit], commits, time)}
             if not unfinished_units:
                 break
-            if len(transitions_read) == _MAX_TRANSITIONS:
+            if len(this_and_later_commits) == _MAX_TRANSITIONS:
                 # The unread history may end with a rollback. Assume one, which uses up the comments before this time.
                 for unit in unfinished_units:
                     runs[unit].append(UnitRun(time, is_override=True))
         return runs
 
-    def _runs_in(self, transition: TransitionCommit, names: Set[str], included_in: frozenset[str]) -> Iterator[UnitRun]:
+    def _runs_in(
+        self, transition: TransitionCommit, names: Set[str], containing_commits: frozenset[str]
+    ) -> Iterator[UnitRun]:
         """Yield a unit's runs in one transition. `names` are the unit's current and previous names.
 
-        `included_in` are the state commits that contain these runs, which shows whether a comment's plan has seen them.
+        `containing_commits` are the state commits that include these runs. A plan that read one came after the runs.
         """
         record = transition.record
         # A fixed `source.commit` is older than the commit that set it, so it does not show which merges were deployed.
@@ -147,7 +149,7 @@ class MergedPlans:
                     is_override=not _OVERRIDE_KEYS.isdisjoint(record.summary),
                     has_failed=entry["result"] in _FAILED,
                     execution_key=entry.get("executionKey"),
-                    states=included_in,
+                    states=containing_commits,
                 )
 
     def _plan_comments(
@@ -162,7 +164,8 @@ class MergedPlans:
                 comment = shown_plan.comment_on(unit, request.number)
                 # A pull request that only bots handled approves no loss of data. Finding that out costs API requests,
                 # so it is skipped unless the comment shows such a loss, or destructions that the base branch plans too.
-                if comment.pending or _can_lose_data(comment.own, planned):
+                shows_base_destructions = bool(comment.pending)
+                if shows_base_destructions or _can_lose_data(comment.own, planned):
                     comment = replace(comment, is_unattended=self._is_unattended(request))
                 # A later commit that edits the same lines may have undone the change that the comment shows.
                 if unit in shown_plan.units:

@@ -93,8 +93,11 @@ class _Results(Struct, frozen=True):
         failed in an earlier verification.
         """
         after = _state_after(self.checks, snapshot)
-        rows = (with_recorded_health_checks(row, snapshot) for row in self.units)
-        units = tuple(replace(row, attestations=unit_attestation_reports(after, row.unit)) for row in rows)
+        unit_reports = (with_recorded_health_checks(unit_report, snapshot) for unit_report in self.units)
+        units = tuple(
+            replace(unit_report, attestations=unit_attestation_reports(after, unit_report.unit))
+            for unit_report in unit_reports
+        )
         drift = unconfirmed_drift(units, snapshot)
         return replace(self, units=units, attestations=environment_attestation_reports(after), unconfirmed_drift=drift)
 
@@ -203,9 +206,9 @@ class _Verifier:
 
         checks, warnings = yield from self._call_drivers(loaded, snapshot)
         reports |= {check.unit: check.report for check in checks}
-        rows = tuple(reports[name] for name in sorted(reports))
+        unit_reports = tuple(reports[name] for name in sorted(reports))
         errors = tuple(diagnostic for error in load_errors.values() for diagnostic in error.diagnostics)
-        return _Results(rows, checks, recorded=loaded, diagnostics=(*warnings, *errors))
+        return _Results(unit_reports, checks, recorded=loaded, diagnostics=(*warnings, *errors))
 
     def _undeployed(self, snapshot: StateSnapshot) -> dict[str, UnitReport]:
         """Report the named units that are declared but have no state. Raises NYL-UNIT-UNKNOWN for other names."""
@@ -230,7 +233,8 @@ class _Verifier:
             # An older nyl may have deployed a unit with different file contents. An upgrade must not cause a repair, so
             # repeat the check with the old files, and ignore the drift if it does not occur with them.
             with_old_files = _drifted_with_old_checkouts(units, outcomes, snapshot)
-            outcomes_with_old_files = yield from _verify_each(replace(executor, warnings=[]), with_old_files, receipts)
+            executor_ignoring_warnings = replace(executor, warnings=[])
+            outcomes_with_old_files = yield from _verify_each(executor_ignoring_warnings, with_old_files, receipts)
         for name, outcome in outcomes_with_old_files.items():
             if isinstance(outcome, Verified) and not outcome.drifted:
                 outcomes[name] = outcome
@@ -288,17 +292,17 @@ class _Verifier:
     def _write(self, results: _Results) -> tuple[Landed, _Results]:
         """Take the lease and write the findings that are still valid. Return the commits and the updated results."""
 
-        def decide(snapshot: StateSnapshot) -> _Results:
+        def still_valid(snapshot: StateSnapshot) -> _Results:
             units, checks = discard_outdated_results(results.units, results.checks, snapshot)
             return replace(results, units=units, checks=checks).with_state(snapshot)
 
         with self._transaction.lease("writing the findings") as session:
 
-            def write(valid: _Results) -> tuple[Landed, _Results]:
+            def commit(valid: _Results) -> tuple[Landed, _Results]:
                 landed = session.conclude(self._transition(valid, session))
                 return landed, valid
 
-            return decide_and_write(session, decide, write)
+            return decide_and_write(session, decide=still_valid, write=commit)
 
     def _transition(self, results: _Results, session: Session) -> Transition:
         known = session.snapshot.observations
@@ -326,18 +330,20 @@ class _Verifier:
         diagnostics: list[Diagnostic] = []
         checked = {check.unit for check in results.checks}
         withheld = {check.unit for check in results.checks if check.is_withheld}
-        for row in results.units:
-            if row.verdict is Finding.DRIFTED:
-                observed = snapshot.observed.get(row.unit)
-                drifted = self._drifted(results.recorded[row.unit], observed, row.detail)
+        for unit_report in results.units:
+            if unit_report.verdict is Finding.DRIFTED:
+                observed = snapshot.observed.get(unit_report.unit)
+                drifted = self._drifted(results.recorded[unit_report.unit], observed, unit_report.detail)
                 diagnostics.append(verify_drift_warning(drifted))
-            elif row.verdict is Finding.ERROR and row.unit in checked:
-                diagnostics.append(verify_failed(self._name, row.unit, row.detail))
-            elif row.unit in withheld:
-                diagnostics.append(verify_withheld(self._name, row.unit, row.detail))
-            if row.unit in results.unconfirmed_drift:
-                diagnostics.append(unconfirmed_drift_warning(self._name, row, results.unconfirmed_drift[row.unit]))
-            diagnostics += failed_check_warnings(self._name, row)
+            elif unit_report.verdict is Finding.ERROR and unit_report.unit in checked:
+                diagnostics.append(verify_failed(self._name, unit_report.unit, unit_report.detail))
+            elif unit_report.unit in withheld:
+                diagnostics.append(verify_withheld(self._name, unit_report.unit, unit_report.detail))
+            if unit_report.unit in results.unconfirmed_drift:
+                diagnostics.append(
+                    unconfirmed_drift_warning(self._name, unit_report, results.unconfirmed_drift[unit_report.unit])
+                )
+            diagnostics += failed_check_warnings(self._name, unit_report)
         verified = {(check.unit, name) for check in results.checks for name in check.attestations}
         return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, verified))
 

@@ -123,12 +123,14 @@ class _BaseWarnings:
         with suppress(NylError):
             snapshot = self._invocation.states.store(prepared.environment).read(cached=True)
             survey, _ = survey_recorded(self._invocation, prepared, snapshot)
-            return (
+            warnings = (
                 *standing_warnings(prepared, survey.resolutions, survey.ledger, section.units),
                 *prepared.upgrade_warnings(prepared.units, snapshot),
                 *survey.warnings,
-                *survey.errors(only=None),  # Besides errors, this warns about each script that a rollback skips.
             )
+            # The warning about a script that a rollback skips is listed among the survey's errors.
+            errors_and_skipped_scripts = survey.errors(only=None)
+            return (*warnings, *errors_and_skipped_scripts)
         return ()
 
 

@@ -378,13 +378,15 @@ class WorkspaceOwner:
         """Raise NYL-STATE-FOREIGN if the state belongs to another project."""
         name = snapshot.environment
         commits = self._source_commits(snapshot)
-        in_project_repository = self._location.repository is None and "repository" not in snapshot.record.location
+        was_initialized_elsewhere = "repository" in snapshot.record.location
+        in_project_repository = self._location.repository is None and not was_initialized_elsewhere
+        has_units_or_runs = bool(snapshot.desired or snapshot.runs)
         owner = RecordedOwner(
             project=_recorded_project(snapshot.record) or ProjectIdentity(self._inferred_path(snapshot, commits)),
             commits=commits,
             in_own_repository=in_project_repository,
             is_declared_by=lambda project: self._is_declared_by(project, name),
-            is_empty=not (snapshot.desired or snapshot.runs),
+            is_empty=not has_units_or_runs,
         )
         conflict = self._ownership.conflict(owner)
         if conflict is not None:

@@ -49,7 +49,7 @@ class EvidenceLog:
     states: SettledStates
     _source_commits: dict[str, str | None] = field(default_factory=dict)
     """Caches `_tested_commit`, by state commit."""
-    _result_revisions: dict[int, Revision] = field(default_factory=dict)
+    _revisions_with_results: dict[int, Revision] = field(default_factory=dict)
     """By position, the commits in which `results` has found a stored result. They have the tested receipts too."""
 
     def results(self, scope: str, name: str, summary: FailureSummary | None = None) -> Iterator[CommitResult]:
@@ -80,8 +80,8 @@ class EvidenceLog:
         Both must have been yielded by this log. The answer is False if either one's receipts are unknown, because it
         came from a summary, a checkpoint or a commit message.
         """
-        one = self._result_revisions.get(first.position)
-        other = self._result_revisions.get(second.position)
+        one = self._revisions_with_results.get(first.position)
+        other = self._revisions_with_results.get(second.position)
         if state is None or one is None or other is None:
             return False
         units = state.record.ownership if scope == ENVIRONMENT_SCOPE else tested_units(scope, state.desired)
@@ -109,17 +109,17 @@ class EvidenceLog:
         # The environment may have been renamed, and may share its ref with others.
         own_names = environment_names(self.states.snapshot.record)
         # The paths that are promoted again between the visited commit and the reconcile that follows it.
-        promoted_again = set[str]()
+        paths_promoted_again = set[str]()
         for revision in self.states.desired:
             if revision.trailers.get(ENVIRONMENT) not in own_names:
                 continue
             operation = revision.trailers.get(OPERATION)
             if operation == "reconcile":
-                promoted_again.clear()
+                paths_promoted_again.clear()
             elif operation == "promote" and (records := self.states.promotions_at(revision)):
                 added = max(records.values(), key=lambda each: each.sequence)
-                yield PastPromotion(added, is_unused=added.path in promoted_again)
-                promoted_again.add(added.path)
+                yield PastPromotion(added, is_unused=added.path in paths_promoted_again)
+                paths_promoted_again.add(added.path)
 
     def _added_result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
         """Return the result that a state commit added, if any. `nyl attest` may record a `fail` only in its message."""
@@ -129,7 +129,7 @@ class EvidenceLog:
         stored = self._stored_result(revision, scope, name)
         if stored is None or stored == self._stored_result(self.states.observed.parent(revision), scope, name):
             return None
-        self._result_revisions[revision.position] = revision
+        self._revisions_with_results[revision.position] = revision
         commit = self._tested_commit(revision)
         return CommitResult(commit, stored, revision.position) if commit else None
 

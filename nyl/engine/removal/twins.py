@@ -114,25 +114,25 @@ class TwinSearch:
     def _twins_by_outputs(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the deployed scripts that stay, and have the same `teardown`, `values`, `env` and outputs."""
         name = leaving.unit.name
-        result = teardown_digest(leaving, self._ledger.observed_of(name))
+        digest = teardown_digest(leaving, self._ledger.observed_of(name))
         # Without outputs, nothing shows that two scripts which ran side by side manage the same resources.
-        if not result:
+        if not digest:
             return
-        for other in self._scripts_by_result.get(result, ()):
+        for other in self._scripts_by_digest.get(digest, ()):
             # Scripts that read `$NYL_UNIT` in both of their steps manage separate resources.
             if other != name and not reads_own_name(leaving, UnitAddress(other, self._environment)):
                 yield from self._as_twin_if_it_stays(self._recorded[other], leaving)
 
     @cached_property
-    def _scripts_by_result(self) -> Mapping[str | None, list[str]]:
+    def _scripts_by_digest(self) -> Mapping[str | None, list[str]]:
         """The names of the recorded scripts, by a digest of their teardown inputs and outputs (`teardown_digest`)."""
         found: dict[str | None, list[str]] = {}
         for name, document in self._recorded.items():
             if document.unit.kind != SCRIPT_KIND:
                 continue
             observed = self._ledger.observed_of(name)
-            result = teardown_digest(for_teardown(document, observed), observed)
-            found.setdefault(result, []).append(name)
+            digest = teardown_digest(for_teardown(document, observed), observed)
+            found.setdefault(digest, []).append(name)
         return found
 
     @cached_property
@@ -155,14 +155,16 @@ class TwinSearch:
         name = candidate.unit.name
         driver = self._workspace.recorded_driver(candidate.unit)
         # If a retained unit uses `candidate` but not `leaving`, tearing down `leaving` would still delete its resource.
-        is_only_needed_copy = name in self._protected_producers and leaving.unit.name not in self._protected_producers
+        only_candidate_is_protected = (
+            name in self._protected_producers and leaving.unit.name not in self._protected_producers
+        )
         declared = self._scripts_of(self._environment).get(name)
         if declared is not None:
             yield LookAlike(declared, shares_resources=True)
             return
         if driver is None or not candidate.unit.uid:
             return
-        if is_only_needed_copy or self._ledger.is_held(name) or self._keeps_resources(candidate):
+        if only_candidate_is_protected or self._ledger.is_held(name) or self._keeps_resources(candidate):
             rendered = as_checked(candidate, driver, self._workspace).rendered
             yield LookAlike(rendered, shares_resources=True)
 
@@ -170,13 +172,13 @@ class TwinSearch:
         """Yield the declared scripts that may have taken over a leaving script's resources, in any environment."""
         declared = self._declared_units(self._commit, self._environment).keys()
         for environment in (self._environment, *self._other_environments()):
-            foreign = None if environment == self._environment else environment
+            other_environment = None if environment == self._environment else environment
             for unit in self._scripts_of(environment).values():
                 if not has_same_teardown(leaving, UnitAddress(unit.name, environment), unit.spec, declared):
                     continue
                 # A shared claim is proof. Equal text is not, because unrelated scripts may always have shared it.
                 if have_claims(leaving.spec, unit.spec) or self._has_taken_over_teardown(unit, environment, leaving):
-                    yield LookAlike(unit, shares_resources=True, environment=foreign)
+                    yield LookAlike(unit, shares_resources=True, environment=other_environment)
 
     def _other_environments(self) -> list[str]:
         """Return the other environments to which a script may have been added since the last run."""

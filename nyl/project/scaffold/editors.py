@@ -51,7 +51,10 @@ def write_schemas(root: Path, folder: str, kinds: UnitKinds) -> EditorFiles:
     units = list(_installed(kinds))
     defaults = _unit_defaults(root / folder / FILE_NAME)
     schemas = {RESOURCES_SCHEMA: resources_schema(units, defaults), SETTINGS_SCHEMA: configuration_schema(units)}
-    written = [name for name, schema in schemas.items() if _write(root, posixpath.join(folder, name), _text(schema))]
+    written = []
+    for name, document in schemas.items():
+        if _write_if_outdated(root, posixpath.join(folder, name), _schema_json(document)):
+            written.append(name)
     settings = [(_VSCODE, RESOURCES_SCHEMA, _vscode_settings(folder))]
     # Adding this comment to an existing nyl.toml would execute every KubernetesPublication again.
     if not re.search(rb"(?m)^#:schema\s", _read(root / folder / FILE_NAME)):
@@ -60,7 +63,7 @@ def write_schemas(root: Path, folder: str, kinds: UnitKinds) -> EditorFiles:
     missing = {}
     for file, schema, text in settings:
         name = os.path.relpath(root / file, root / folder)
-        if _create(root, file, text):
+        if _create_if_missing(root, file, text):
             written.append(name)
         elif posixpath.join(folder, schema).encode() not in _read(root / file):
             missing[name] = text
@@ -93,24 +96,24 @@ def _taplo_settings(folder: str) -> str:
     return f"[[rule]]\ninclude = [{file}]\nschema.path = {schema}\n"
 
 
-def _text(schema: Mapping[str, Any]) -> str:
+def _schema_json(schema: Mapping[str, Any]) -> str:
     """Return JSON with one line per definition, which keeps the file small and its diffs local."""
+    return _one_line_per_key({"$comment": _NOTICE, **schema}, expanded_keys=("definitions", "properties")) + "\n"
 
-    def entries(mapping: Mapping[str, Any]) -> Iterator[str]:
-        for key, value in mapping.items():
-            is_split = key in ("definitions", "properties") and mapping is document
-            text = "{\n" + ",\n".join(entries(value)) + "\n}" if is_split else json.dumps(value, separators=(",", ":"))
-            yield f"{json.dumps(key)}: {text}"
 
-    document = {"$comment": _NOTICE, **schema}
-    return "{\n" + ",\n".join(entries(document)) + "\n}\n"
+def _one_line_per_key(mapping: Mapping[str, Any], expanded_keys: tuple[str, ...] = ()) -> str:
+    lines = []
+    for key, value in mapping.items():
+        text = _one_line_per_key(value) if key in expanded_keys else json.dumps(value, separators=(",", ":"))
+        lines.append(f"{json.dumps(key)}: {text}")
+    return "{\n" + ",\n".join(lines) + "\n}"
 
 
 def _read(path: Path) -> bytes:
     return path.read_bytes() if path.is_file() else b""
 
 
-def _create(root: Path, name: str, text: str) -> bool:
+def _create_if_missing(root: Path, name: str, text: str) -> bool:
     """Write a new file. Return False if its path is taken or leads through a symlink."""
     try:
         check_creatable(root, name)
@@ -120,7 +123,7 @@ def _create(root: Path, name: str, text: str) -> bool:
     return True
 
 
-def _write(root: Path, name: str, text: str) -> bool:
+def _write_if_outdated(root: Path, name: str, text: str) -> bool:
     """Write a file unless it is up to date. Git may have converted its newlines."""
     if not (root / name).is_file():
         check_creatable(root, name)

@@ -52,7 +52,7 @@ def render_specs(
     `warnings` receives the template warnings of each enabled unit.
     """
     templates = _templates(environment)
-    checkers = {key: SpecChecker(kind.kind) for key, kind in kinds.items()}
+    checkers = {key: SpecChecker(each.kind) for key, each in kinds.items()}
     specs: dict[str, Mapping[str, Any] | None] = {}
     for document, text in zip(documents, texts, strict=True):
         template = _template(document, text)
@@ -62,7 +62,9 @@ def render_specs(
             spec = checkers[key].check(template, rendered, templates, kinds[key].defaults)
             if spec is not None and spec.get("enabled", True):
                 value_problems = templates.problems(template)
-                if report_problems(value_problems, template.location(1)) and warnings is not None:
+                # This raises the problems that are errors, and returns the warnings.
+                has_warnings = bool(report_problems(value_problems, template.location(1)))
+                if has_warnings and warnings is not None:
                     warnings[document.name] = value_problems
             specs[document.name] = spec
         except NylError as error:
@@ -86,35 +88,36 @@ class SpecChecker:
         self, template: TemplateText, rendered: str, templates: Templates, defaults: Mapping[str, Any]
     ) -> Mapping[str, Any] | None:
         """Return the spec merged over `defaults`, or None if it is empty. Raises all errors together."""
-        spec = parse_spec(template, rendered, templates, text_fields(self._kind.kind))
+        kind_name = self._kind.kind
+        spec = parse_spec(template, rendered, templates, text_fields(kind_name))
         if spec is None:
             return None
-        subject = ValidatedResource(
-            f"{self._kind.kind} {template.unit}",
+        resource = ValidatedResource(
+            f"{kind_name} {template.unit}",
             template.file,
             SpecLines(template, rendered, templates).line_of,
             unit=template.unit,
             root="/spec",
         )
         if not isinstance(spec, dict):
-            raise resource_error(subject, "", "must be a mapping.", "write `spec` as a mapping of fields")
+            raise resource_error(resource, "", "must be a mapping.", "write `spec` as a mapping of fields")
         merged = {**defaults, **_without_empty(spec, spec_schema(self._kind))}
         problems = Problems()
-        rejected = dict(_unknown_env_fields(merged, subject))
-        for problem in (*rejected.values(), *self._schema_problems(merged, subject, tuple(rejected))):
+        rejected = dict(_unknown_env_fields(merged, resource))
+        for problem in (*rejected.values(), *self._schema_problems(merged, resource, tuple(rejected))):
             problems.add(problem)
         if not len(problems):
             for problem in (
-                *_timeout_errors(merged, subject),
-                *_env_value_errors(merged, subject),
-                *_attestation_errors(self._kind, merged, subject),
+                *_timeout_errors(merged, resource),
+                *_env_value_errors(merged, resource),
+                *_attestation_errors(self._kind, merged, resource),
             ):
                 problems.add(problem)
         problems.raise_any()
         return merged
 
     def _schema_problems(
-        self, spec: Mapping[str, Any], subject: ValidatedResource, rejected: tuple[str, ...]
+        self, spec: Mapping[str, Any], resource: ValidatedResource, rejected: tuple[str, ...]
     ) -> list[NylError]:
         """Return schema errors, except in references and in fields that were already rejected."""
         if self._validator is None:
@@ -125,7 +128,7 @@ class SpecChecker:
         remaining = [problem for problem in problems if not any(lies_in(problem.pointer, field) for field in rejected)]
         fields = self._kind.reference_fields
         return schema_errors(
-            (problem for problem in remaining if not _is_reference(spec, problem.pointer, fields)), subject
+            (problem for problem in remaining if not _is_reference(spec, problem.pointer, fields)), resource
         )
 
 
@@ -172,8 +175,8 @@ class SpecLines:
         """Return the line of the value at `pointer`, or of its nearest existing parent."""
         from nyl.core.yaml.io import line_of
 
-        rendered = max(line_of(self._rendered.encode(), 0, "/spec" + pointer), 1)
-        return self._template.location(self._templates.line_of(self._template, rendered)).line
+        rendered_line = max(line_of(self._rendered.encode(), 0, "/spec" + pointer), 1)
+        return self._template.location(self._templates.line_of(self._template, rendered_line)).line
 
 
 def spec_line(environment: Environment, document: UnitDocument, text: str, pointer: str) -> int:
@@ -203,7 +206,7 @@ def _without_empty(value: Mapping[str, Any], schema: Mapping[str, Any]) -> dict[
     return result
 
 
-def _unknown_env_fields(spec: Mapping[str, Any], subject: ValidatedResource) -> Iterator[tuple[str, NylError]]:
+def _unknown_env_fields(spec: Mapping[str, Any], resource: ValidatedResource) -> Iterator[tuple[str, NylError]]:
     """Reject variables directly under `env`, as other tools accept them, and point to `values` and `secrets`."""
     env = spec.get("env")
     for name in env if isinstance(env, dict) else ():
@@ -216,10 +219,10 @@ def _unknown_env_fields(spec: Mapping[str, Any], subject: ValidatedResource) -> 
             )
             if not name.isupper() and (field := nearest(name, _ENV_FIELDS)):
                 fix = f"did you mean {field}?"
-            yield pointer, subject.error(pointer, message, fix)
+            yield pointer, resource.error(pointer, message, fix)
 
 
-def _timeout_errors(spec: Mapping[str, Any], subject: ValidatedResource) -> Iterator[NylError]:
+def _timeout_errors(spec: Mapping[str, Any], resource: ValidatedResource) -> Iterator[NylError]:
     if "timeout" not in spec:
         return
     try:
@@ -228,10 +231,10 @@ def _timeout_errors(spec: Mapping[str, Any], subject: ValidatedResource) -> Iter
         valid = False
     if not valid:
         sentence = f"must be a duration of at most 7d, not {spec['timeout']!r}."
-        yield resource_error(subject, "/timeout", sentence, DURATION_FIX)
+        yield resource_error(resource, "/timeout", sentence, DURATION_FIX)
 
 
-def _env_value_errors(spec: Mapping[str, Any], subject: ValidatedResource) -> Iterator[NylError]:
+def _env_value_errors(spec: Mapping[str, Any], resource: ValidatedResource) -> Iterator[NylError]:
     """Reject entries of `env.values` that could not take effect."""
     env = spec.get("env", {})
     for name in env.get("values", ()):
@@ -246,16 +249,16 @@ def _env_value_errors(spec: Mapping[str, Any], subject: ValidatedResource) -> It
             fix = "remove one of the two entries"
         else:
             continue
-        yield subject.error(join("/env/values", name), f"`spec.env.values.{name}` {problem}.", fix)
+        yield resource.error(join("/env/values", name), f"`spec.env.values.{name}` {problem}.", fix)
 
 
-def _attestation_errors(kind: UnitKind, spec: Mapping[str, Any], subject: ValidatedResource) -> Iterator[NylError]:
+def _attestation_errors(kind: UnitKind, spec: Mapping[str, Any], resource: ValidatedResource) -> Iterator[NylError]:
     if "attestations" in kind.schema.get("properties", ()):
         return
     names = [entry["name"] for entry in spec.get("attestations", ())]
     for index, name in enumerate(names):
         if name in names[:index]:
-            yield resource_error(subject, f"/attestations/{index}", f"repeats the name {name}.", "remove or rename it")
+            yield resource_error(resource, f"/attestations/{index}", f"repeats the name {name}.", "remove or rename it")
 
 
 def _is_reference(spec: Mapping[str, Any], pointer: str, fields: tuple[str, ...]) -> bool:

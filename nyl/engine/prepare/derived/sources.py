@@ -214,8 +214,8 @@ def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, su
     entries = dict(tree.entries.items())
     repository_of_blob: dict[str, Repository] = {}
     existing = sorted(submodules & tree.entries.keys())
-    _top_level, *clones = content.clones.find(content.commit, tree.entries, existing)
-    for clone in clones:
+    _superproject, *submodule_clones = content.clones.find(content.commit, tree.entries, existing)
+    for clone in submodule_clones:
         if isinstance(clone, UnavailableSubmodule):
             continue  # the unit cannot be checked out, and reports that when it starts
         del entries[clone.path]
