@@ -65,14 +65,15 @@ def documents_behind(link: Unreadable, project: Project, root: Path) -> tuple[Un
     files = [file for file in target.rglob("*") if file.suffix in SUFFIXES and not file.is_symlink()]
     if link.location.file.endswith(SUFFIXES):
         files.append(target)
-    with suppress(OSError):
-        documents: list[Unreadable] = []
+    documents: list[Unreadable] = []
+    try:
         for file in files:
             if file.is_file() and not project.reads(file.relative_to(root).as_posix()):
-                # Without known API groups, valid declarations count as skipped too.
+                # `groups` lists the API groups to leave out. With none, valid declarations are returned too.
                 documents += skipped_documents(file.read_bytes(), file.name, groups=frozenset())
-        return tuple(documents)
-    return None
+    except OSError:
+        return None
+    return tuple(documents)
 
 
 def filter_warnings(workspace: Workspace, commit: str | None) -> Iterator[Diagnostic]:
@@ -187,7 +188,8 @@ class CommitFiles:
 
     def may_hide_declarations(self, file: str) -> bool:
         """Return whether a filtered file may contain resources that its stored content does not show."""
-        if _NYL_API_VERSION.search(self._stored_bytes(file)):
+        shows_declarations = _NYL_API_VERSION.search(self._stored_bytes(file)) is not None
+        if shows_declarations:
             return False
         text = self._decoded_texts.get(file)
         if text is not None:
@@ -242,7 +244,7 @@ def _deserves_warning(skipped: Unreadable, project: Project, root: Path | None) 
     if root is None:
         return False
     documents = documents_behind(skipped, project, root)
-    if documents is None:
+    if documents is None:  # as for a submodule that is not checked out, or a broken symlink
         return skipped.cause is UnreadableCause.SUBMODULE or skipped.location.file.endswith(SUFFIXES)
     return any(document.cause is UnreadableCause.ENVELOPE for document in documents)
 

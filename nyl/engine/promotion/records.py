@@ -124,18 +124,19 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
     path = search.path
     request = search.request
     source = search.path.from_environment
-    state = None if promotion.restored else promotion.state
+    # A rollback that repeats an earlier record gets no warnings about the version's history in the source.
+    chosen = None if promotion.restored else promotion.state
 
     def warning(code: Code, message: str, fix: str) -> Diagnostic:
         return Diagnostic(code, message, fix, Severity.WARNING, path.to_environment)
 
-    # Only --revision and --state-revision can select a version that the source has undone.
+    # Only --revision and --chosen-revision can select a version that the source has undone.
     may_be_undone = request.names_state and not record.rollback
-    if state and may_be_undone and (undone_message := search.source_rollback(state)):
+    if chosen and may_be_undone and (undone_message := search.source_rollback(chosen)):
         fix = Sentence("check ", command("history", source), " before you deploy this commit")
         yield warning(Code.PROMOTE_ROLLBACK, undone_message, fix)
-    if state and state.drifts and state.drifts[-1].cleared is None:
-        message = f"Environment {source} drifted from the selected version at {state.drifts[-1].found.iso_seconds()}."
+    if chosen and chosen.drifts and chosen.drifts[-1].cleared is None:
+        message = f"Environment {source} drifted from the selected version at {chosen.drifts[-1].found.iso_seconds()}."
         fix = Sentence("check ", command("status", source), " before you deploy this commit")
         yield warning(Code.UNIT_DRIFTED, message, fix)
     if request.waives_evidence:

@@ -99,7 +99,8 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
     advice: list[str] = []
     for scope, name in _declared(state):
         attestation = (scope_label(scope), name)
-        needs_test = attestation in failed if failed else attestation not in passed
+        lacks_pass = attestation not in passed
+        needs_test = (attestation in failed) if failed else lacks_pass
         if not needs_test:
             continue
         if scope == ENVIRONMENT_SCOPE:
@@ -110,7 +111,7 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
             may_have_verify_step = unit is None or may_verify(unit.unit.kind, unit.spec)
             # Suppose that B fails, a rollback to A passes, and C reverts B. C keeps the pass of A, and `nyl verify`
             # does not record a pass again. Only a new execution does.
-            verifiable = may_have_verify_step and attestation not in passed
+            verifiable = may_have_verify_step and lacks_pass
             commands.append(driver_retest_commands(source, scope, verifiable=verifiable))
             if unit is not None and unit.unit.kind == SCRIPT_KIND:
                 advice += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))

@@ -109,12 +109,12 @@ class ForeignDependents:
             if environment == self.environment:
                 continue
             state = lookup.state
-            direct_users = state.desired.keys() & self._consumers_in(state, unit)
-            if not direct_users:
+            direct_consumers = state.desired.keys() & self._consumers_in(state, unit)
+            if not direct_consumers:
                 continue
             retention = Retention(state.desired, kinds)
             needs = recorded_needs(state.desired, state.observed)
-            for name in retention.persistent_users(direct_users, needs):
+            for name in retention.persistent_users(direct_consumers, needs):
                 yield _recorded_dependent(name, environment, state)
 
     def previews(self, unit: str) -> tuple[str, ...]:
@@ -260,10 +260,11 @@ class ForeignDependents:
     def _read_previews(self, non_previews: Sequence[Environment], *, has_templates: bool) -> Sequence[StateSnapshot]:
         if has_templates:
             return self.states.readable_previews()
-        # A preview can outlive its EnvironmentTemplate, but is then read only if that takes no further fetch. Its state
-        # is in the project's repository, which a real run fetches anyway if another environment's state is there too.
+        # A preview can outlive its EnvironmentTemplate. Look for such previews only if that takes no further fetch.
+        # Their states are in the project's repository, which a real run fetches if it has another environment's state.
         has_state_in_project_repository = any(each.state.repository is None for each in non_previews)
-        if has_state_in_project_repository and not self.is_dry_run:
+        is_fetched_anyway = has_state_in_project_repository and not self.is_dry_run
+        if is_fetched_anyway:
             return self.states.readable_previews()
         return ()
 

@@ -78,8 +78,8 @@ def load_ledger(
         if not (skips_invalid_renames and is_invalid_rename):
             raise
         renames = {}
-    empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = empty_ledger.overlay(snapshot)  # This applies the renames to the snapshot.
+    before_renames = replace(ledger_of(store, snapshot), renames=renames)
+    ledger = before_renames.overlay(snapshot)  # Its snapshot has the new names.
     # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
@@ -205,8 +205,8 @@ def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
-    may_have_live_run = not availability.importable
-    if availability.free or may_have_live_run:
+    awaits_import = not availability.free and availability.importable
+    if not awaits_import:
         return snapshot
     session = take()
     session.abandon()  # This releases the lease.

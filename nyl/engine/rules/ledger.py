@@ -309,16 +309,16 @@ def find_renames(
         return {}
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
-    name_before_dead_run = _names_before_dead_runs(state, dead, desired)
+    stored_names = _stored_names_of_dead_runs(state, dead, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
-        moves += [(old, name) for old in _declared_old_names(unit, leaving, name_before_dead_run.get(name))]
+        moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_names.get(name))]
 
     unmatched_new = [units[name] for name in sorted(free_names - {new for _, new in moves})]
     unmatched_old = sorted(leaving.keys() - {old for old, _ in moves})
-    last_ownership_set = state.environment_record.ownership if state.environment_record else ()
+    previous_units = state.environment_record.ownership if state.environment_record else ()
     for old in unmatched_old:
-        matches = _units_sharing_a_name(leaving[old], unmatched_new, last_ownership_set, history)
+        matches = _units_sharing_a_name(leaving[old], unmatched_new, previous_units, history)
         moves += [(old, unit.name) for unit in matches]
 
     problems = Problems()
@@ -439,14 +439,15 @@ def _documents_with_dead_runs(
     """Return the state's desired and observed documents, with the dead runs' newest ones on top."""
     desired = dict(state.desired)
     observed = dict[str, ObservedUnit | None](state.observed)
-    for name, (newest, *_) in inherited_entries(dead, breaks=()).items():
+    for name, entries_newest_first in inherited_entries(dead, breaks=()).items():
+        newest = entries_newest_first[0]
         if newest.document is not None:
             desired[name] = newest.document
             observed[name] = newest.checkpoint.observed if newest.checkpoint else None
     return desired, observed
 
 
-def _names_before_dead_runs(
+def _stored_names_of_dead_runs(
     state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
     """Map each unit's name in a dead run to its name in nyl's state. The two differ if that run renamed the unit."""
@@ -454,9 +455,7 @@ def _names_before_dead_runs(
     return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
 
 
-def _declared_old_names(
-    unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], name_before_dead_run: str | None
-) -> list[str]:
+def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], stored_name: str | None) -> list[str]:
     """Return the leaving units that a unit's `movedFrom` lists."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
     if listed:
@@ -464,16 +463,16 @@ def _declared_old_names(
         with_incarnation = [old for old in listed if leaving[old].unit.uid]
         return with_incarnation or [listed[-1]]
     # A rename that a dead run started is completed even if `movedFrom` has been removed since.
-    if name_before_dead_run is not None and name_before_dead_run in leaving:
-        return [name_before_dead_run]
+    if stored_name is not None and stored_name in leaving:
+        return [stored_name]
     return []
 
 
 def _units_sharing_a_name(
-    document: DesiredUnit, new: Iterable[RenderedUnit], ownership_set: Collection[str], history: NamesInHistory | None
+    document: DesiredUnit, new: Iterable[RenderedUnit], previous_units: Collection[str], history: NamesInHistory | None
 ) -> list[RenderedUnit]:
     """Return the new units that share a former name with a leaving one, as after a revert or a skipped rename."""
-    candidates = [unit for unit in new if _may_be_renamed_to(document, unit, ownership_set)]
+    candidates = [unit for unit in new if _may_be_renamed_to(document, unit, previous_units)]
     if not candidates or document.unit.uid is None:
         return []
 
@@ -490,10 +489,10 @@ def _units_sharing_a_name(
     return candidates_with(history(document) or ())
 
 
-def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, ownership_set: Collection[str]) -> bool:
+def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, previous_units: Collection[str]) -> bool:
     if (unit.api_version, unit.kind) != (document.unit.api_version, document.unit.kind):
         return False
-    if unit.name not in ownership_set:
+    if unit.name not in previous_units:
         return True
     # The environment already had this name next to the leaving unit. Without a `movedFrom`, it was reused for
     # something else.

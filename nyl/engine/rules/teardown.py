@@ -186,7 +186,7 @@ class Permissions(Struct, frozen=True):
     """False for the removal of a preview."""
 
 
-_OBSTACLES = (
+_REJECTED = (
     TeardownStatus.HAS_DEPENDENTS,
     TeardownStatus.HAS_PRODUCERS,
     TeardownStatus.UNREADY,
@@ -326,11 +326,13 @@ def is_owned(document: DesiredUnit) -> bool:
     """Return whether a document records the unit as one that the environment still declares."""
     hold = document.hold
     deletion = document.deletion
-    is_held_tombstone = hold is not None and hold.before is LifecycleState.RETAINED
+    lifecycle_before_hold = hold.before if hold is not None else None
+    is_held_tombstone = lifecycle_before_hold is LifecycleState.RETAINED
     if document.lifecycle is LifecycleState.RETAINED or is_held_tombstone:
         return False
     # The source has removed the unit, and only the hold delays its deletion.
-    if hold is not None and hold.pending is not None and hold.pending.deletion is DeletionReason.OMISSION:
+    delayed_change = hold.pending if hold is not None else None
+    if delayed_change is not None and delayed_change.deletion is DeletionReason.OMISSION:
         return False
     if deletion is None:
         return True
@@ -347,7 +349,7 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
     that nyl can forget it.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
-    blocked = {name for name, decision in decisions.items() if decision.status in _OBSTACLES}
+    blocked = {name for name, decision in decisions.items() if decision.status in _REJECTED}
     blocked.update(denied, unrequested)
     while True:
         waiting = {
@@ -394,7 +396,8 @@ def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
     if successor := successor_of(facts.document):  # such as the same unit under a new name
         reason = f"{successor} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
-    if facts.unproven and not is_permitted(facts.document):
+    is_requested_or_started = is_permitted(facts.document)
+    if facts.unproven and not is_requested_or_started:
         unit = facts.document.unit
         request = command("teardown", unit.environment, unit=unit.name)
         reason = Sentence(why_unproven(facts.observed), ", so it waits for ", request)
@@ -487,28 +490,28 @@ def _advice_if_declared(facts: TeardownFacts) -> str:
     return how_to_keep(facts.document)
 
 
-def _with_hold_only(document: DesiredUnit, wish: TeardownIntent) -> DesiredUnit:
+def _with_hold_only(document: DesiredUnit, options: TeardownIntent) -> DesiredUnit:
     """Apply --hold or --all to a unit without a uid, which has nothing to tear down."""
-    if not (wish.hold or wish.everything) or document.lifecycle is LifecycleState.HELD:
+    if not (options.hold or options.everything) or document.lifecycle is LifecycleState.HELD:
         return document
-    request = wish.requested
+    request = options.requested
     return replace(document, lifecycle=LifecycleState.HELD, hold=Hold(request.by, request.at, request.reason))
 
 
-def _requested_deletion(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> Deletion:
+def _requested_deletion(document: DesiredUnit, options: TeardownIntent, effect: LeavingEffect) -> Deletion:
     previous = document.deletion
     owned = is_owned(document)
     kind_changed = previous is not None and previous.reason is DeletionReason.KIND_CHANGE
     is_declared = owned or kind_changed
     had_hold = previous is not None and previous.hold
     # `hold` keeps later runs from creating the unit again. --all sets it for every unit that is still declared.
-    hold = (wish.everything and is_declared) or wish.hold or had_hold
+    hold = (options.everything and is_declared) or options.hold or had_hold
 
     if previous is not None and previous.intent is DeletionIntent.TEARDOWN:
-        return _with_repeated_request(previous, wish.requested, hold=hold)
-    keeps_resources = wish.everything and effect is not LeavingEffect.TEARDOWN
+        return _with_repeated_request(previous, options.requested, hold=hold)
+    keeps_resources = options.everything and effect is not LeavingEffect.TEARDOWN
     intent = DeletionIntent.RETAIN if keeps_resources else DeletionIntent.TEARDOWN
-    return Deletion(_deletion_reason(wish, owned=owned), intent, requested=wish.requested, hold=hold)
+    return Deletion(_deletion_reason(options, owned=owned), intent, requested=options.requested, hold=hold)
 
 
 def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: bool) -> Deletion:
@@ -521,8 +524,8 @@ def _with_repeated_request(deletion: Deletion, new: TeardownRequested, *, hold: 
     return replace(deletion, requested=replace(kept, confirm_removed=confirm_removed), hold=hold)
 
 
-def _deletion_reason(wish: TeardownIntent, *, owned: bool) -> DeletionReason:
-    if wish.everything:
+def _deletion_reason(options: TeardownIntent, *, owned: bool) -> DeletionReason:
+    if options.everything:
         return DeletionReason.DECOMMISSION
     return DeletionReason.REPLACE if owned else DeletionReason.TEARDOWN
 

@@ -172,7 +172,8 @@ def _interpret_result(verb: KubectlVerb, result: ToolResult, errors: str) -> Kub
         )
     stdout = result.stdout.decode(errors="replace")
     # A usage error has the same exit code as a difference, but prints no diff.
-    differs = verb is KubectlVerb.DIFF and result.exit_code == _DIFFERENT and not (errors and not stdout)
+    printed_only_errors = bool(errors) and not stdout
+    differs = verb is KubectlVerb.DIFF and result.exit_code == _DIFFERENT and not printed_only_errors
     if differs or result.exit_code == 0:
         return KubectlResult(stdout, errors, differs)
     status = (

@@ -70,15 +70,15 @@ def _lines(content: bytes | None) -> list[str]:
 def _hunks(before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
     from difflib import SequenceMatcher  # Most tree commands do not need it.
 
-    start = _common_prefix_length(before, after)
-    end = _common_prefix_length(before[start:][::-1], after[start:][::-1])
-    first = max(start - _CONTEXT, 0)
     # Skip the common prefix and suffix, which would dominate the run time for long files.
-    rest = max(end - _CONTEXT, 0)
-    old = before[first : len(before) - rest]
-    new = after[first : len(after) - rest]
+    prefix_length = _common_prefix_length(before, after)
+    suffix_length = _common_prefix_length(before[prefix_length:][::-1], after[prefix_length:][::-1])
+    skipped_at_start = max(prefix_length - _CONTEXT, 0)
+    skipped_at_end = max(suffix_length - _CONTEXT, 0)
+    old = before[skipped_at_start : len(before) - skipped_at_end]
+    new = after[skipped_at_start : len(after) - skipped_at_end]
     for group in SequenceMatcher(None, old, new).get_grouped_opcodes(_CONTEXT):
-        yield _header(group, first)
+        yield _header(group, skipped_at_start)
         for tag, i1, i2, j1, j2 in group:
             if tag == "equal":
                 yield from (_line(" ", line) for line in old[i1:i2])

@@ -55,9 +55,10 @@ def initialize_kubernetes(folder: Path, environ: Mapping[str, str]) -> Initializ
     files = _template_files(_KUBERNETES)
     if not (folder / FILE_NAME).is_file():
         files |= _settings_file()
-    nearest = next(path for path in (folder, *folder.parents) if path.is_dir())
-    if not Gateway.from_environ(environ).run(["remote"], nearest).stdout.strip():
-        files[_TARGET] += _LOCAL_PUBLICATION
+    existing_folder = next(path for path in (folder, *folder.parents) if path.is_dir())
+    remotes = Gateway.from_environ(environ).run(["remote"], existing_folder).stdout.strip()
+    if not remotes:
+        files[_TARGET] += _LOCAL_PUBLICATION  # The file ends with the target's `spec.publication`.
     return replace(_write_project(folder, files, environ), is_kubernetes=True)
 
 
@@ -75,8 +76,8 @@ def _write_project(folder: Path, files: Mapping[str, bytes], environ: Mapping[st
     created = _init_repository(folder, environ)
     for name, data in files.items():
         _write_new(folder / name, data)
-    ignored = _ignore_cache(folder / _IGNORE)
-    written = (*sorted(files), *((_IGNORE,) if ignored else ()))
+    changed_gitignore = _ignore_cache(folder / _IGNORE)
+    written = (*sorted(files), *((_IGNORE,) if changed_gitignore else ()))
     return Initialized(folder, written, created, _ignored(folder, written, environ))
 
 

@@ -99,12 +99,12 @@ def release_broken(access: StateAccess, request: RunRequest, wait: timedelta | N
     Returns the IDs of those runs, or no IDs if the lease was not broken. Raises the errors of `take`, and
     NYL-PUSH-REFUSED if the lease cannot be deleted, which leaves it broken.
     """
-    # Taking the lease fails if a live run has it. Otherwise the new lease lists the unrecorded breaks in `taken_over`.
+    # Taking the lease fails if a live run has it. `grant.position` has this command's own lease and run record, and
+    # `grant.runs` has the dead runs.
     grant = take(access, request, wait)
     now = access.clock.now()
     committer = Committer(request.identity, now)
-    was_broken = bool(grant.position.lease.taken_over)
-    if not was_broken:
+    if not _unrecorded_breaks(grant):
         withdraw_quietly(access, committer, grant.position, grant.runs)  # gives up the lease again
         return ()
     records = _records_after_break(grant, now)
@@ -210,10 +210,15 @@ def _other_holder_error(refs: StateRefs, run: str, holder: Lease) -> NylError:
     )
 
 
-def _mark_broken(holder: Lease, before: Lease | None, new_break: Break) -> Lease:
-    """Return the holder's lease marked as broken. It keeps the breaks of other runs that `before` carries."""
-    earlier = tuple(previous for previous in breaks_of(before) if previous.run != new_break.run)
+def _mark_broken(holder: Lease, stored: Lease | None, new_break: Break) -> Lease:
+    """Return the holder's lease marked as broken. It keeps other runs' breaks from `stored`, the fetched lease."""
+    earlier = tuple(previous for previous in breaks_of(stored) if previous.run != new_break.run)
     return replace(successor(holder, LeaseState.BROKEN), nonce=new_nonce(), broken=new_break, taken_over=earlier)
+
+
+def _unrecorded_breaks(grant: Grant) -> tuple[Break, ...]:
+    """Return the breaks that the new lease took over from the lease that it replaced."""
+    return grant.position.lease.taken_over
 
 
 def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
@@ -228,7 +233,7 @@ def _records_after_break(grant: Grant, now: Instant) -> dict[str, RunRecord]:
         newest_record = records.get(newest_run, runs[newest_run].record)
     else:
         newest_record = _record_from_lease(grant, now)
-    breaks = (*newest_record.breaks, *grant.position.lease.taken_over)
+    breaks = (*newest_record.breaks, *_unrecorded_breaks(grant))
     return {**records, newest_record.run: replace(newest_record, breaks=breaks)}
 
 
@@ -291,9 +296,11 @@ class _HoldSender:
             result = self._access.push([RefUpdate(self._ref, commit, before)], "hold")
             tips = self._access.look()
             if self._ref_has_holds(tips):
-                # The run may have ended between the check and the push, and would then never read the holds. Push
-                # their removal in that case. If they are already gone, a run has recorded them after all.
-                return self._run_will_read(tips) or not self._withdraw(tips)
+                if self._run_will_read(tips):
+                    return True
+                # The run ended between the check and the push. If the holds are gone by now, a run recorded them.
+                were_withdrawn = self._withdraw(tips)
+                return not were_withdrawn
             if _confirms_update(result, self._ref):
                 return True  # delivered and already recorded
             refusals = 0 if tips.at(self._ref) != before else refusals + 1
@@ -330,7 +337,8 @@ class _HoldSender:
 
     def _write(self, files: Files, before: str | None) -> str:
         """Commit files on top of `before`, without pushing. A file whose content is None is deleted."""
-        action = "held" if all(files.values()) else "not held after all"
+        adds_holds = all(files.values())
+        action = "held" if adds_holds else "not held after all"
         message = f"nyl: {', '.join(map(repr, self._holds))} {action}\n"
         parents = (before,) if before else ()
         (commit,) = self._access.writer.write([self._committer.spec(message, files, parents)])

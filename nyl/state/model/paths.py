@@ -275,5 +275,5 @@ def _parse(stem: str) -> StateFile | None:
 
 def _decoded(role: FileRole, unit_stem: str, name_stem: str = "") -> StateFile | None:
     unit = name_of_stem(unit_stem)
-    name = name_stem and name_of_stem(name_stem)
+    name = name_of_stem(name_stem) if name_stem else ""
     return None if unit is None or name is None else StateFile(role, unit, name)
