@@ -114,7 +114,7 @@ class MergedPlans:
         """Return each unit's runs, newest first. Reading stops when no older run can have used up another comment."""
         runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
         unfinished_units = set(planned)
-        # The newest transitions come first, so each one that was read so far includes the current one's results.
+        # A state commit includes the results of all earlier ones. The newest come first, so this set only grows.
         this_and_later_commits = frozenset[str]()
         for transition in islice(transitions, _MAX_TRANSITIONS):
             this_and_later_commits |= {transition.commit}
@@ -162,8 +162,9 @@ class MergedPlans:
         for request in _merged_by_commit(self._pull_requests_of(commit), commit, self._repository):
             for shown_plan in self._shown_plans(request):
                 comment = shown_plan.comment_on(unit, request.number)
-                # A pull request that only bots handled approves no loss of data. Finding that out costs API requests,
-                # so it is skipped unless the comment shows such a loss, or destructions that the base branch plans too.
+                # A pull request is *unattended* if only bots handled it, and then approves no loss of data. Asking
+                # costs API requests, so ask only if the comment shows destructions that its base branch planned too,
+                # or if those that the pull request causes (`own`) can lose data.
                 shows_base_destructions = bool(comment.pending)
                 if shows_base_destructions or _can_lose_data(comment.own, planned):
                     comment = replace(comment, is_unattended=self._is_unattended(request))
@@ -216,7 +217,8 @@ def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read
     undeployed = undeployed_commits(commits, runs)
     if not undeployed:
         return False
-    # A rollback's time may come from a workstation's clock. So ignore times until a regular, successful run is found.
+    # A rollback's time may come from a workstation's clock, so `read_until` cannot be compared with the commits' times
+    # yet. Keep reading until a successful run without an override is found.
     if all(run.is_override or run.has_failed for run in runs):
         return True
     oldest_undeployed = undeployed[-1]
@@ -245,7 +247,10 @@ def _hunks(repository: Repository, old: str, new: str) -> Iterator[Hunk]:
 
 
 def _branch_commits(workspace: Workspace) -> list[Commit]:
-    """Return HEAD and its first parents, newest first. Raises NYL-REMOTE-UNAVAILABLE."""
+    """Return HEAD and its first parents, newest first. Raises NYL-REMOTE-UNAVAILABLE.
+
+    One commit beyond `_MAX_COMMITS` is included. `_overwriters` compares the oldest merge with that commit.
+    """
     head = str(workspace.head)
     lines = list[str]()
     for _ in deepening(own_remote(workspace), head):

@@ -302,9 +302,10 @@ def _check_before_decommission(workspace: Workspace, operation: StateOperation) 
     """Reject an unknown environment, a preview, or an environment with a dead run that is not imported yet."""
     with for_deletion(operation.environment, "delete its state"):
         identity = commit_identity(workspace, operation.author)
-        store = state_of(workspace, operation.environment)
+        store = state_of(workspace, operation.environment)  # raises for an unknown name, but accepts a preview
     declared_environment(workspace, operation.environment)  # raises for a preview
-    # Raises NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED, because an operator must review a dead run's uncertain units.
+    # An operator must review a dead run's uncertain units first. The state is read only so that such a run raises
+    # NYL-LEASE-BROKEN or NYL-RUN-UNIMPORTED.
     imported_state(store, workspace.clock.now(), lambda: take(workspace, store, operation, identity))
 
 

@@ -1,8 +1,10 @@
 """`nyl verify`: check deployed units for drift, and record new findings in the state.
 
-For example, someone resizes a database manually. The driver of `db` *checks* the unit and reports the difference. The
-unit's *finding*, the `verdict` in its report, is then `drifted` rather than `clean`, `unverified` or `error`. The
-finding is stored in the state as an *observation*, from which the next reconcile knows that `db` needs a repair.
+For example, someone resizes a database manually. That difference takes three forms in turn:
+
+1. A *check* is the call of the driver of `db`, with its outcome.
+2. The *finding* is the `verdict` in the unit's report: `drifted`, rather than `clean`, `unverified` or `error`.
+3. An *observation* stores the finding in the state, so that the next reconcile knows that `db` needs a repair.
 
 `verify` runs `_Verifier.report` for each environment. The checks run without the lease, and `_write` takes it if
 their findings differ from the stored ones. `verify_reports.py` builds the observations and the messages.
@@ -264,6 +266,7 @@ class _Verifier:
         spec = unit.rendered.spec
         has_env_secrets = self._workspace.config.secrets.provider is SecretsProviderKind.ENV
         keys = secret_keys(unit.driver, spec)
+        # `missing_credentials` counts the withheld variables as set.
         missing_but_not_withheld = missing_credentials(spec, environ, keys, has_env_secrets=has_env_secrets)
         return not missing_but_not_withheld
 
@@ -302,6 +305,7 @@ class _Verifier:
                 landed = session.conclude(self._transition(valid, session))
                 return landed, valid
 
+            # If another command changes the state before the push, both steps are repeated with the new state.
             return decide_and_write(session, decide=still_valid, write=commit)
 
     def _transition(self, results: _Results, session: Session) -> Transition:

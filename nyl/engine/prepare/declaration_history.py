@@ -132,7 +132,7 @@ class DeclarationHistory:
             # `roots` are the parentless commits at which the search ended without finding the unit.
             if history.is_complete(lineage.roots):
                 return lineage
-            del self._histories[commit]
+            del self._histories[commit]  # Its graph lacks the commits that the next fetch adds.
         return None
 
     def selected(self, unit: UnitIdentity, commit: str) -> Declaration | None:
@@ -148,10 +148,11 @@ class DeclarationHistory:
     ) -> bool:
         """Return whether a branch, such as a hotfix, has added, removed or disabled a unit since it forked.
 
-        `bases` are the branch's merge bases with the other side, and `tip` is its last commit. `source` is the source
-        commit: `tip` itself, or with --worktree a snapshot that adds the uncommitted changes. Without `bases`, all
-        history counts. A shallow clone is deepened as needed, and unavailable history counts as a change. Raises
-        NYL-REMOTE-UNAVAILABLE.
+        Suppose that a hotfix forks from main at A, and adds B and C. Then `bases`, the merge bases, are `[A]`, and
+        `tip` is C. `source` is C too, or with --worktree a snapshot of C with the uncommitted changes.
+
+        Without `bases`, all history counts. A shallow clone is deepened as needed, and unavailable history counts as a
+        change. Raises NYL-REMOTE-UNAVAILABLE.
         """
         at_source = _ownership(self.under_any_name(unit, names, source))
         # First compare the ends of the branch. Without a base, compare with `tip` to find uncommitted changes,
@@ -163,8 +164,8 @@ class DeclarationHistory:
         for _ in deepening(refs, tip):
             history = _History(self._workspace, tip, *bases)
             for commit in self._commits_changing_ownership(unit, names, history):
-                # `history` omits the bases' ancestors. However, a shallow clone can reach one through a merged branch
-                # and not know it as one. Such a commit is not the branch's own change.
+                # In a shallow clone, `history` can include a commit from before the fork, reached through a merged
+                # branch. That is not a change of this branch.
                 is_ancestor_of_base = search_history(refs, commit, tips=bases)
                 if not is_ancestor_of_base:
                     return True
@@ -186,7 +187,10 @@ class DeclarationHistory:
                 yield commit
 
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
-        """Return whether the commit `other` has inherited the Retain that the unit has in the commit `retaining`."""
+        """Return whether the history of the commit `other` includes the Retain that the unit has in `retaining`.
+
+        It does if `other` descends from `retaining`, or if the unit already had Retain where the two commits forked.
+        """
         base = self.merge_base(retaining, other)
         if base is None:
             return False

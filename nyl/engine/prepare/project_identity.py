@@ -33,7 +33,7 @@ class RecordedOwner(Struct, frozen=True):
     commits: tuple[str, ...]
     """The recorded source commits, latest first."""
     in_own_repository: bool
-    """Whether the state or tree is stored in its owner's own repository, and that is the workspace's repository."""
+    """Whether both projects keep the state or tree with their sources. They are then in the same repository."""
     is_declared_by: Callable[[Project], bool]
     """Whether a project declares the state's Environment, or the tree's DeploymentTarget."""
     is_empty: bool = False

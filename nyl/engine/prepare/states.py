@@ -79,7 +79,8 @@ class States(Struct, dict=True):
     """Opens and reads the states of a workspace's environments.
 
     With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
-    `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state:
+    `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state, and those that
+    end in `_at` take a name and a location, so that the environment need not be declared:
 
         store                     The remote state, or the local copy with --local. Opened once per environment.
         unchecked, unchecked_at   Like `store`, but opened on each call, and without its check for unpublished work.
@@ -94,7 +95,7 @@ class States(Struct, dict=True):
     _batched_names: frozenset[str] = frozenset()
     _batches_all: bool = False
     _stores_for_patterns: dict[str, StateStore] = {}
-    """Stores that are opened only to list a batched environment's refs, without the check in `store`."""
+    """Stores that only list the batch's refs. Unlike `_stores`, they are not checked for unpublished work."""
 
     def batch(self, names: Iterable[str]) -> None:
         """Include these environments in every later fetch from their repository."""
@@ -307,6 +308,7 @@ class States(Struct, dict=True):
             if self._is_batched(name) and _push_url(environment.state) == url:
                 if name not in self._stores_for_patterns:
                     self._stores_for_patterns[name] = self.online(environment)
+                # Prefer the store that the command reads from, if it has opened one.
                 store = self._stores.get(name, self._stores_for_patterns[name])
                 refs.append(store.access.patterns())
         return refs

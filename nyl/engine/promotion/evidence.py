@@ -29,9 +29,9 @@ from nyl.state.storage import codec
 _CHECKPOINT_POSITION = -1
 """A result that is still on a run ref is newer than any commit."""
 _SUMMARIZED_POSITION = 2**40
-"""A summary keeps only the order of its results, so they count as older than any deployment.
+"""The first position of a summary's results. It stores only their order, so they count as older than any deployment.
 
-That hides no failure, because a version can inherit the failures that precede its deployment.
+That hides no failure: `rules/versions.py` applies a failure to more versions if it precedes their deployment.
 """
 
 
@@ -50,7 +50,7 @@ class EvidenceLog:
     _source_commits: dict[str, str | None] = field(default_factory=dict)
     """Caches `_tested_commit`, by state commit."""
     _revisions_with_results: dict[int, Revision] = field(default_factory=dict)
-    """By position, the commits in which `results` has found a stored result. They have the tested receipts too."""
+    """The state commits of the stored results yielded so far, by position. `inputs_differ` reads their receipts."""
 
     def results(self, scope: str, name: str, summary: FailureSummary | None = None) -> Iterator[CommitResult]:
         """Yield an attestation's failures that are still on run refs, and then its `recorded_results`."""
@@ -108,7 +108,8 @@ class EvidenceLog:
         """Yield the record that each commit of `nyl promote` added."""
         # The environment may have been renamed, and may share its ref with others.
         own_names = environment_names(self.states.snapshot.record)
-        # The paths that are promoted again between the visited commit and the reconcile that follows it.
+        # The walk goes back in time. Of two promotions along one path with no reconcile between them, the later one
+        # adds the path to this set, which marks the earlier one as unused.
         paths_promoted_again = set[str]()
         for revision in self.states.desired:
             if revision.trailers.get(ENVIRONMENT) not in own_names:
@@ -122,7 +123,8 @@ class EvidenceLog:
                 paths_promoted_again.add(added.path)
 
     def _added_result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
-        """Return the result that a state commit added, if any. `nyl attest` may record a `fail` only in its message."""
+        """Return the result that a state commit added, if any."""
+        # If the tested commit is no longer deployed, for example, `nyl attest` puts a `fail` in the commit message.
         if failure := self.states.announced_failure(revision):
             is_wanted = failure.scope == scope and failure.name == name
             return CommitResult(failure.commit, failure.attestation, revision.position) if is_wanted else None

@@ -1,15 +1,15 @@
 """Find the unit that a leaving unit's teardown would damage, after an unannounced rename, move or copy.
 
 Suppose that a commit renames `db` to `database` without `movedFrom`. nyl sees a leaving unit and a new one, and tearing
-down `db` would destroy the resources of `database`. `record_twins` searches for such a unit in two ways:
+down `db` would destroy the resources of `database`. The entry point, `record_twins`, searches in two ways:
 
 * `_LookAlikeSearch` finds a *look-alike*: a new unit of the same kind whose spec is equal or nearly equal.
 * `TwinSearch` handles *scripts*, the units of kind Command. A script's *twin* has one of its claims or, without claims,
   the same `teardown`, `values` and `env`. `rules.twins` compares them, and this module reads the candidates.
 
-Both searches return a `LookAlike`. The run keeps it in its *ledger*, the stored state with the run's changes on top,
-and reports it with `moved_warning`. Every twin and most equal specs also set `shares_resources`. That stops the
-teardown, and `database` is then recorded as the *successor* of `db`, so that later runs stop too.
+Both searches return a `LookAlike`, which the run keeps in its `Ledger` and reports with `moved_warning`. A nearly equal
+spec causes only that warning. Every twin and most equal specs also set `shares_resources`, which stops the teardown.
+The state then records `database` as the *successor* of `db`, so that later runs stop too.
 
 `nyl teardown --all`, the *decommission* of an environment, calls `surviving_twins` instead of `record_twins`.
 
@@ -147,14 +147,16 @@ class TwinSearch:
             return True
         if policy_of(self._kinds.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN:
             return True
-        # A tombstone with neither Retain nor a teardown exists only for its receipt, and protects no producer.
+        # A unit without a teardown, such as a `forwardOnly` migration, can be a tombstone only to keep its receipt.
+        # Its producers are then not protected.
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
     def _as_twin_if_it_stays(self, candidate: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield a recorded script as a twin if its resources must outlast the teardown of `leaving`."""
         name = candidate.unit.name
         driver = self._workspace.recorded_driver(candidate.unit)
-        # If a retained unit uses `candidate` but not `leaving`, tearing down `leaving` would still delete its resource.
+        # Suppose that a retained unit depends on `candidate` alone. Nothing else stops the teardown of `leaving`, which
+        # would delete the resources that the two scripts share.
         only_candidate_is_protected = (
             name in self._protected_producers and leaving.unit.name not in self._protected_producers
         )
@@ -196,7 +198,7 @@ class TwinSearch:
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
         address = UnitAddress(unit.name, environment)
-        # `has_same_teardown` assumes that a producer which is no longer `declared` may have been renamed too.
+        # A producer that is missing from `declared` may have been renamed, so a reference to it can match a new name.
         declared = self._declared_units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
         return any(not has_same_teardown(leaving, address, spec, declared) for spec in earlier)

@@ -119,7 +119,8 @@ def _directory_prefix(project_folder: str, path: str) -> str:
 def generated_folder(tree: TreeEntries, folder: str, path: str, vendor_folder: str | None = None) -> str | None:
     """Return the rendered output or vendor directory that contains a path, if any.
 
-    For a tree rendered into the project directory or one of its parents, only `_nyl` counts.
+    A tree that is rendered into the project directory or above it contains the project's own files too, so only its
+    `_nyl` counts as generated. `output_folders` makes this exception for the project directory alone.
     """
     if vendor_folder and path.startswith(f"{vendor_folder}/"):
         return vendor_folder

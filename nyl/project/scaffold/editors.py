@@ -1,4 +1,8 @@
-"""Write a project's schemas, and the settings that connect the YAML language server and Taplo to them."""
+"""Write a project's schemas, and the settings that connect the YAML language server and Taplo to them.
+
+For example, `nyl update schemas` writes `.nyl-schemas/resources.jsonschema`, and a `.vscode/settings.json` that applies
+it to the YAML files. An existing settings file is never changed. The caller prints the text to add to it instead.
+"""
 
 import json
 import os
@@ -17,7 +21,7 @@ from nyl.project.editing.resources import Edit, apply_edit, check_creatable
 from nyl.project.scaffold.editor_schemas import configuration_schema, resources_schema
 from nyl.project.units import UnitKind, UnitKinds
 
-# Every release of nyl searches `*.json` files for resources, and Argo CD for manifests.
+# The suffix is not `.json`, because nyl searches such files for resources, and Argo CD searches them for manifests.
 RESOURCES_SCHEMA = ".nyl-schemas/resources.jsonschema"
 SETTINGS_SCHEMA = ".nyl-schemas/settings.jsonschema"
 
@@ -44,9 +48,10 @@ class EditorFiles(Struct, frozen=True):
 
 
 def write_schemas(root: Path, folder: str, kinds: UnitKinds) -> EditorFiles:
-    """Write the outdated schemas of the project in `folder`, and the editor settings that `root` lacks.
+    """Write a project's outdated schemas, and the editor settings that the repository lacks.
 
-    Raises NYL-PATH-REFUSED or NYL-FILE-EXISTS.
+    `root` is the repository's root, and `folder` the project directory in it. Raises NYL-PATH-REFUSED or
+    NYL-FILE-EXISTS.
     """
     units = list(_installed(kinds))
     defaults = _unit_defaults(root / folder / FILE_NAME)
@@ -56,7 +61,8 @@ def write_schemas(root: Path, folder: str, kinds: UnitKinds) -> EditorFiles:
         if _write_if_outdated(root, posixpath.join(folder, name), _schema_json(document)):
             written.append(name)
     settings = [(_VSCODE, RESOURCES_SCHEMA, _vscode_settings(folder))]
-    # Adding this comment to an existing nyl.toml would execute every KubernetesPublication again.
+    # Taplo finds the schema through a `#:schema` comment or a settings file. nyl writes the settings file, because
+    # adding the comment to nyl.toml would execute every KubernetesPublication again.
     if not re.search(rb"(?m)^#:schema\s", _read(root / folder / FILE_NAME)):
         file = next((name for name in _TAPLO if os.path.lexists(root / name)), _TAPLO[0])
         settings.append((file, SETTINGS_SCHEMA, _taplo_settings(folder)))

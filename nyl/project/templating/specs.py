@@ -1,6 +1,9 @@
 """Render, parse and validate unit specs, and map their fields to source lines.
 
-Imported only on a cache miss or to locate a field.
+For example, `render_specs` renders `timeout: {{ values.timeout }}` with an environment's values. `SpecChecker` parses
+the result, adds the kind's defaults and validates it. `SpecLines` finds the line of an invalid field in the template.
+
+This module is imported only if a rendering is not cached, or to locate a field with `spec_line`.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -49,7 +52,7 @@ def render_specs(
 ) -> dict[str, Mapping[str, Any] | None]:
     """Render and validate specs, by unit name. Empty specs are None; invalid ones only add to `problems`.
 
-    `warnings` receives the template warnings of each enabled unit.
+    `texts` has each document's unrendered spec. `warnings` receives the template warnings of each enabled unit.
     """
     templates = _templates(environment)
     checkers = {key: SpecChecker(each.kind) for key, each in kinds.items()}
@@ -106,7 +109,7 @@ class SpecChecker:
         rejected = dict(_unknown_env_fields(merged, resource))
         for problem in (*rejected.values(), *self._schema_problems(merged, resource, tuple(rejected))):
             problems.add(problem)
-        if not len(problems):
+        if not len(problems):  # These checks rely on the types that the schema enforces.
             for problem in (
                 *_timeout_errors(merged, resource),
                 *_env_value_errors(merged, resource),
@@ -141,6 +144,7 @@ def parse_spec(
     """
     if not has_template_tags(template.text):
         return _only_spec(parse_text(rendered, template.file, template.line, text_fields), template)
+    # A template can add or remove lines. Count the rendered lines from 1, and map an error's line back to the template.
     try:
         return _only_spec(parse_text(rendered, template.file, 1, text_fields), template)
     except NylError as error:
@@ -254,7 +258,7 @@ def _env_value_errors(spec: Mapping[str, Any], resource: ValidatedResource) -> I
 
 def _attestation_errors(kind: UnitKind, spec: Mapping[str, Any], resource: ValidatedResource) -> Iterator[NylError]:
     if "attestations" in kind.schema.get("properties", ()):
-        return
+        return  # The driver defines its own field of that name.
     names = [entry["name"] for entry in spec.get("attestations", ())]
     for index, name in enumerate(names):
         if name in names[:index]:

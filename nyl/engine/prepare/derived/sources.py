@@ -210,7 +210,7 @@ def _in_repository(url: str | None, link: Link) -> Link:
 
 def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, submodules: Set[str]) -> SourceTree:
     """Return a tree in which some submodules are directories. One that is unavailable stays a submodule."""
-    assert content.clones is not None  # only the working tree has none
+    assert content.clones is not None  # It finds a commit's submodule repositories. Only the working tree lacks it.
     entries = dict(tree.entries.items())
     repository_of_blob: dict[str, Repository] = {}
     existing = sorted(submodules & tree.entries.keys())
@@ -232,5 +232,6 @@ def with_submodules(workspace: Workspace, content: Content, tree: SourceTree, su
                 blobs |= objects.read_many([oid])
         return blobs
 
+    # A `TreeListing` takes one record per file, `MODE OID<tab>PATH<NUL>`, in Git's bytewise order.
     records = (f"{entries[path].mode} {entries[path].oid}\t{path}\0" for path in sorted(entries, key=os.fsencode))
     return tree.with_entries(TreeListing(os.fsencode("".join(records))), read_blobs)
