@@ -160,8 +160,7 @@ class Forks:
 
     def _has_changed_or_caught_up(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
-        has_unrelated_histories = not bases
-        if has_unrelated_histories:
+        if not bases:
             return True
         base_versions = [self._version_at(unit, base) for base in bases]
         if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
