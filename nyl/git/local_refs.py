@@ -47,13 +47,17 @@ def parse_refs(listing: bytes) -> dict[str, str]:
 
 def checked_out(repository: Repository) -> dict[str, Path]:
     """Return the working tree of each checked-out branch, by full ref name. Ignore deleted working trees."""
+    # Reading the HEAD files saves a Git process, but other ref backends, such as reftable, do not store HEAD there.
     if _keeps_files(repository):
         return dict(_branches_from_head_files(repository))
     return dict(_branches_from_worktree_list(repository))
 
 
 def known_default_branch(repository: Repository, recorded: str | None = None) -> str:
-    """Return the first of: the remote's HEAD, `recorded`, an existing `main` or `master`, the current branch."""
+    """Return the first of: the remote's HEAD, `recorded`, an existing `main` or `master`, the current branch, `main`.
+
+    `recorded` is a default branch that the caller knows from earlier, such as the one in the generated workflows.
+    """
     tracking_prefix = f"refs/remotes/{remote_name(repository) or ORIGIN}/"
     return (
         _symbolic_target(repository, f"{tracking_prefix}HEAD", tracking_prefix)
@@ -73,6 +77,7 @@ def _branches_from_head_files(repository: Repository) -> Iterator[tuple[str, Pat
     if repository.config("core.bare") != "true":
         main_tree = repository.root if repository.git_dir == common else None
         yield from _branch_of_worktree(common, main_tree or common.parent)
+    # Each linked working tree has a directory with its HEAD, and a file `gitdir` with the path of the tree's `.git`.
     for linked in common.glob("worktrees/*/gitdir"):
         tree = Path(os.fsdecode(linked.read_bytes()).strip()).parent
         if tree.is_dir():

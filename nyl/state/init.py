@@ -60,7 +60,7 @@ class InitRequest(Struct, frozen=True):
 
 
 def initialize(access: StateAccess, founder: InitRequest) -> StateRecord:
-    """Create the state, and return the contents of state.yaml. `founder` describes who creates it.
+    """Create the state on behalf of `founder`, and return the contents of state.yaml.
 
     Raises NYL-STATE-EXISTS if the state exists or a ref contains something other than nyl state, NYL-STATE-DIVERGED if
     an earlier state was lost, and NYL-LEASE-HELD or NYL-LEASE-BROKEN for an earlier state's lease.

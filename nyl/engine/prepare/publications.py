@@ -93,7 +93,6 @@ def peek_publication(workspace: Workspace, publication: Publication) -> Publishe
     """
     if workspace.is_local:
         return None
-    # An empty URL stands for the project's own repository.
     url = publication.repository.pushed_to if publication.repository else ""
     ref = full_ref(publication.revision)
     branch = workspace.optional_fetches.branch(url, ref, partial(_fetch_until, workspace, url, ref))
@@ -137,7 +136,7 @@ def _publication_remote(workspace: Workspace, publication: Publication, *, offli
 
 
 def _fetch_until(workspace: Workspace, url: str, ref: str, deadline: float) -> FetchedBranch:
-    """Fetch a branch like `open_publication`, but give up at the `deadline` that `optional_fetches` passes."""
+    """Fetch a branch from `url`, or from the project's own repository if `url` is empty. Give up at `deadline`."""
     time_limited = workspace.repository.with_deadline(deadline)
     refs: RefStore
     is_other_repository = bool(url)

@@ -5,8 +5,8 @@ A command starts with `Workspace.open`, which finds nyl.toml. It can then read t
 * From the working tree, including uncommitted changes: `worktree`, `worktree_files` and `config`.
 * From a commit, such as the source commit of a run: `project_at`, `tree_at` and `config_at`.
 
-Two kinds of secrets appear here. The methods from `secret_names` to `secret_values` collect the GitHub secrets, so that
-output can be masked. `project_secrets`, at the end, opens the provider that nyl.toml configures for the units' secrets.
+Two kinds of secrets appear here. `Workspace.secret_values` collects the GitHub secrets, so that output can be masked.
+`project_secrets` opens the provider that nyl.toml configures for the units' secrets.
 """
 
 import os
@@ -61,11 +61,7 @@ class _Place(Struct, frozen=True):
 
 
 class Workspace:
-    """A project in a working tree. Files and Git objects are read on first use.
-
-    A command passes its workspace everywhere, so other modules also use it to share data for the rest of the command.
-    That data is in the attributes from `optional_fetches` to `preview_path`.
-    """
+    """A project in a working tree. Files and Git objects are read on first use."""
 
     def __init__(
         self, repository: Repository, place: _Place, environ: Mapping[str, str], clock: Clock, listener: Listener
@@ -84,6 +80,8 @@ class Workspace:
         self.kinds = DriverRegistry()
         """The installed drivers, by unit kind."""
         self.objects = ObjectReader(repository)
+
+        # Other modules fill these attributes, to share data for the rest of the command.
         self.optional_fetches = OptionalFetches()
         """Limits the time that the command loses on fetches that it can do without."""
         self.watched_refs = WatchedRefs()
@@ -277,7 +275,7 @@ class Workspace:
     def worktree(self) -> Project:
         """The resources that the working tree declares, including uncommitted changes.
 
-        Each of the next three methods replaces this value. After `use_merge`, it is therefore a commit's project.
+        `use_previews` and `tolerate_invalid_resources` replace this value. After `use_merge`, it is a commit's project.
         """
         return self.project_of(self.worktree_files)
 

@@ -98,11 +98,11 @@ def attest(
 
     if not request.rejects_commit:
         return record_under_lease(wait=True)
-    # A `fail` for a named commit is always recorded, so first try to store it without waiting for the lease.
+    # A `fail` for a named commit can be announced without the lease, so first try to store it without waiting.
     try:
         return record_under_lease(wait=False)
     except LeaseUnavailable as error:
-        # A state that is being moved would lose a commit that arrives in the meantime.
+        # A state that is being moved would lose the announcement, so this case needs the lease after all.
         if error.holder.operation == "state-move":
             return record_under_lease(wait=True)
 
@@ -133,7 +133,10 @@ class _Recorder:
     attester: Approver
 
     def change_under_lease(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
-        """Store the result with the deployed receipts, or else announce a `fail` for a named commit."""
+        """Return the change that stores the result with the deployed receipts.
+
+        If those cannot be attested, a `fail` for a named commit is announced instead, and any other request raises.
+        """
         request = self.request
         scope = self.scope
         try:
@@ -160,6 +163,7 @@ class _Recorder:
         new = {request.name: self._attestation(actor)}
         merged = merge_results(stored, subject, new)
         is_already_stored = merged is None
+        # After pass, announced fail and pass, the document still has the first pass. Replace it to supersede the fail.
         if is_already_stored and stored is not None and self._has_failed_since_pass(snapshot):
             merged = replace(stored, results={**stored.results, **new})
         return self._describe(DraftTransition(attestations={scope: merged} if merged else {}), extra_fields={})
@@ -189,11 +193,11 @@ class _Recorder:
         if newest is None or not newest.failed:
             return False
         # A result that is only in a checkpoint is not permanent, because its run may be discarded.
-        is_in_checkpoint = newest.position < 0
+        is_in_checkpoint = newest.position < 0  # Only results in the state's history have a position of 0 or more.
         return not is_in_checkpoint
 
     def _describe(self, transition: DraftTransition, extra_fields: Mapping[str, str]) -> StateChange:
-        """Add the commit message's summary, the end of its headline (`count`), and the report's details."""
+        """Add the commit message's summary and the report's details. `count` ends the commit's subject."""
         request = self.request
         scope = self.scope
         described = {**({"unit": scope} if scope else {}), "name": request.name, "result": request.result.value}
@@ -209,7 +213,7 @@ class _Recorder:
         return Attestation(self.request.result, actor.at, source, self.request.reason, self.request.url)
 
     def _has_failed_since_pass(self, snapshot: StateSnapshot) -> bool:
-        """Return whether a `fail` was announced after the stored pass, which must then be recorded again."""
+        """Return whether the request is a `pass`, and the newest known result is a `fail`."""
         results = EvidenceLog(SettledStates(self.store, snapshot)).results(self.scope, self.request.name)
         newest = next(results, None) if self.request.result is AttestationResult.PASS else None
         return newest is not None and newest.failed

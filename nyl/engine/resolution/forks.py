@@ -76,7 +76,7 @@ class Forks:
         """Return whether the source has an older version of a unit than a recorded commit; None if that is unknown.
 
         In a rollback, the answer is yes even for an unchanged unit, so that a unit with `forwardOnly: true` is skipped.
-        In a hotfix, it is yes unless the hotfix has changed the unit or has the recorded commit's changes to it.
+        In a hotfix, it is yes if the hotfix left the unit alone and lacks changes that the recorded side made to it.
         """
         fork = self._fork(recorded)
         if fork.relation is Relation.UNKNOWN:
@@ -138,8 +138,8 @@ class Forks:
         remote = SourceRemote(self._workspace).refs
         is_source_ancestor_of = partial(precedes, self._workspace.repository, remote, source, refs=())
         is_source_older = is_source_ancestor_of(recorded)
-        # A shallow clone may not have recognized a worktree snapshot above. The fetched history shows whether the
-        # commit has parents, so check again. In this order, only a parentless commit is fetched with its files.
+        # A shallow clone may have lacked the commit above, so check for a worktree snapshot again. This comes after
+        # the history was fetched, so that a commit with parents, which is no snapshot, is ruled out without a fetch.
         compared = self._store.access.base_commit(recorded, fetch=True)
         is_worktree_snapshot = compared != recorded
         if is_worktree_snapshot:
@@ -160,7 +160,7 @@ class Forks:
 
     def _has_changed_or_caught_up(self, unit: str, recorded: str, bases: tuple[str, ...]) -> bool:
         """Return whether the source's side changed a unit, or already has the changes of the recorded side."""
-        if not bases:
+        if not bases:  # There is no merge base to compare with, so the unit counts as changed.
             return True
         base_versions = [self._version_at(unit, base) for base in bases]
         if has_own_change(self._versions.version(unit, self._source_commit), base_versions):
@@ -204,7 +204,7 @@ class Forks:
         return name_among(document, self._versions.units_at(commit)) or unit
 
     def _has_removed(self, document: DesiredUnit, bases: tuple[str, ...]) -> bool:
-        """Return whether the source's side removed or disabled a unit. Without a merge base, all history counts."""
+        """Return whether the source's side removed or disabled a unit. Without `bases`, search its whole history."""
         return self._adds_or_removes(document.unit, (document.unit.name, *former_names(document)), bases)
 
     def _adds_or_removes(self, unit: UnitIdentity, names: tuple[str, ...], bases: tuple[str, ...]) -> bool:
@@ -221,8 +221,8 @@ def hotfix_loss_warnings(
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
-    # A rollback pauses the environment. If it covered all units, the pause's `current_commit` is the restored commit
-    # until a hotfix replaces it.
+    # A rollback to commit A pauses the environment, and sets both of the pause's commits to A. A later hotfix changes
+    # `current_commit`, which is None if only some units were deployed.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:

@@ -110,13 +110,13 @@ class Unavailable(Struct, frozen=True):
     warnings: tuple[Diagnostic, ...] = ()
     """One per required attestation that has not passed."""
     is_pending: bool = False
-    """Whether a producer in another environment only has to run."""
+    """Whether the producer only has to run, for example because it has no receipt yet."""
     fix: str = ""
     """The step that makes a producer in another environment readable, if waiting does not."""
     is_lasting: bool = False
-    """Whether no reconcile of the producer's environment, as it is declared now, makes it readable."""
+    """Whether the producer stays unreadable until the project is edited, for example because it was removed."""
     is_selected: bool = False
-    """Whether this command has deployed or planned the producer's environment first, and `reason` comes from that."""
+    """Whether this command also deploys or plans the producer's environment. `reason` is from its `UpstreamOutcome`."""
 
     @classmethod
     def until_run(cls, producer: str, why: str) -> "Unavailable":
@@ -280,8 +280,11 @@ class ForeignProducers(Struct, dict=True):
     def _find_in_state(
         self, environment: str, recorded: RecordedNames, address: UnitAddress, outcome: UpstreamOutcome
     ) -> ProducerReceipt | Unavailable:
-        """Find a producer in its environment's state, which may store it under another name than the consumer uses."""
-        # The state's records know the renames that are deployed. For other renames, read the declarations.
+        """Find a producer in its environment's state, which may store it under another name than the consumer uses.
+
+        Suppose that the consumer reads `net`, which was renamed to `lan`. Once the rename is deployed, the state's
+        records lead from `net` to `lan`. If they have no match, the `movedFrom` of the declared units is tried.
+        """
         name_via_records = recorded.find(address.unit, self._source)
         stored_name = name_via_records or self._name_via_moved_from(recorded, address.unit)
         document = recorded.state.desired.get(stored_name)
@@ -350,7 +353,7 @@ class ForeignProducers(Struct, dict=True):
         for former in reversed(former_units(recorded.state)):
             if former.moved_to is None or unit not in former.names:
                 continue
-            # A commit that contains the move cannot mean the moved unit by its old address.
+            # If the consumer's commit already contains the move, its reference does not mean the moved unit.
             with suppress(NylError):
                 if search_history(refs, former.removed_at, [self._source.tip]):
                     return None
@@ -458,6 +461,7 @@ class ForeignProducers(Struct, dict=True):
         if next_deployment is None:
             return None
         next_commit = next_deployment.source.commit
+        # Only a new execution can add the value to the receipt, and a removed or unchanged unit is not due for one.
         may_run_again = not (self._has_left(document) or recorded.is_unchanged(document, next_commit))
         if may_run_again:
             return None

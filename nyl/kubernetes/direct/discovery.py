@@ -18,7 +18,7 @@ _Document = TypeVar("_Document")
 
 
 class Capabilities(Struct, frozen=True):
-    """A cluster's version, without a vendor suffix, and its sorted APIs."""
+    """A cluster's version, without a vendor suffix, and its sorted APIs, such as `apps/v1` and `apps/v1/Deployment`."""
 
     kube_version: str
     api_versions: tuple[str, ...]
@@ -57,7 +57,7 @@ class _Resources(Struct):
 
 
 def read_capabilities(kubectl: Kubectl, recorded: Collection[str]) -> Capabilities:
-    """Query the cluster. An unavailable group version keeps its entries in `recorded`.
+    """Query the cluster. For a group version that is down, reuse its entries from `recorded`, the APIs known so far.
 
     Raises NYL-KUBECTL-FAILED and the errors of `Kubectl.run`.
     """

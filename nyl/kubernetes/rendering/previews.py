@@ -1,4 +1,8 @@
-"""Keep a preview's objects in its own namespaces and hosts, and make sure that Argo CD can delete them unattended."""
+"""Keep a preview's objects in its own namespaces and hosts, and make sure that Argo CD can delete them unattended.
+
+For the preview `pr-7`, every namespace must end with `-pr-7`, every host must contain `pr-7`, and cluster-scoped
+objects such as CRDs are rejected. `PreviewScope.manifests` checks this for the rendered objects of one Release.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -63,7 +67,7 @@ class PreviewScope(Struct, frozen=True):
             yield _error(at, problem, "give it a `Release` or `Dedicated` owner in the group's `sharedNamespaces`")
 
     def _scope_errors(self, manifest: Manifest) -> Iterator[NylError]:
-        """Argo CD checks the kinds whose scope is unknown."""
+        """Reject an object outside the preview's namespaces. Argo CD checks the kinds whose scope nyl does not know."""
         kind = kind_of(manifest.value)
         metadata = _field(manifest.value, "metadata")
         namespace = metadata.get("namespace") or manifest.namespace
@@ -107,7 +111,8 @@ def without_protection(application: Manifest) -> Manifest:
 
 
 def _runs_only_on_deletion(manifest: Manifest) -> bool:
-    # Argo CD ignores Helm's annotation on an object that has its own.
+    # `DELETE_HOOKS` maps `argocd.argoproj.io/hook`, and then `helm.sh/hook`, to their delete events. The first
+    # annotation that is set decides, because Argo CD ignores Helm's if an object has both.
     for key, deletions in DELETE_HOOKS.items():
         if events := split_options(manifest.annotation(key)):
             return deletions.issuperset(events)
@@ -115,7 +120,7 @@ def _runs_only_on_deletion(manifest: Manifest) -> bool:
 
 
 def _without_deletion_obstacles(manifest: Manifest) -> Manifest:
-    """Remove the delete events and the confirmations from an object's annotations."""
+    """Remove hook events such as `post-delete`, and sync options such as `Delete=confirm`, from the annotations."""
     for key, unwanted in {**DELETE_HOOKS, ANNOTATION: _CONFIRMATIONS}.items():
         options = split_options(manifest.annotation(key))
         if unwanted.isdisjoint(options):
@@ -139,13 +144,16 @@ def _hosts(value: Mapping[str, Any]) -> list[Any]:
     spec = _field(value, "spec")
     match kind_of(value):
         case ("networking.k8s.io", "Ingress"):
+            # A rule without a host, or an Ingress without rules, serves every host.
             return [_field(rule).get("host") or _ANY_HOST for rule in _items(spec, "rules") or [{}]]
         case ("gateway.networking.k8s.io", "HTTPRoute" | "GRPCRoute" | "TLSRoute"):
+            # Without hostnames, a route serves every host of its parent, such as a Gateway in another namespace.
             parent_has_namespace = any(_field(parent).get("namespace") for parent in _items(spec, "parentRefs"))
             return _items(spec, "hostnames") or ([_ANY_HOST] if parent_has_namespace else [])
         case ("route.openshift.io", "Route"):
             return [spec["host"]] if spec.get("host") else []
         case ("networking.istio.io", "VirtualService"):
+            # The gateway `mesh` stands for traffic within the service mesh.
             return _items(spec, "hosts") if any(each != "mesh" for each in _items(spec, "gateways")) else []
         case ("traefik.io", "IngressRoute" | "IngressRouteTCP"):
             return [host for route in _items(spec, "routes") for host in _traefik_hosts(_field(route).get("match"))]
@@ -153,6 +161,7 @@ def _hosts(value: Mapping[str, Any]) -> list[Any]:
 
 
 def _traefik_hosts(rule: object) -> list[str]:
+    """Return the hosts in a rule such as "Host(`a.com`) || Host(`b.com`)". A rule that has none serves every host."""
     argument_lists = _TRAEFIK_MATCHER.findall(str(rule)) or [_ANY_HOST]
     return [host.strip('`" ') for arguments in argument_lists for host in arguments.split(",")]
 

@@ -119,9 +119,8 @@ def check(access: StateAccess) -> CheckResult:
 def relation_problems(placed: list[LocatedDocument]) -> Iterator[NylError]:
     """Yield inconsistencies between the documents in `placed`, such as a uid that two units share.
 
-    Three cases are valid. A producer may be missing, because its consumers keep the values that they read until they
-    run again. The environment's `settled` field may be outdated, and attestations may be about earlier receipts,
-    because nyl ignores both.
+    A missing producer is not reported, because its consumers keep the values that they read until they run again.
+    Nor are an environment's outdated `settled` field and attestations of earlier receipts, because nyl ignores both.
     """
     desired = {entry.unit: entry.document for entry in placed if isinstance(entry.document, DesiredUnit)}
     observed = {entry.unit: entry.document for entry in placed if isinstance(entry.document, ObservedUnit)}

@@ -94,7 +94,7 @@ class BranchComparison(Struct, frozen=True):
         if desired == observed:
             return None
         found = self._compare(desired, observed, limit, fetch_history)
-        # Confirm a finding with the whole history, unless the clone has it already or `_compare` has fetched it.
+        # A shallow history can look like a loss. If the fetch adds commits, compare again.
         if found and fetch_history():
             found = self._compare(desired, observed, limit, fetch_history)
         if found is None:
@@ -113,12 +113,14 @@ class BranchComparison(Struct, frozen=True):
             return None
         if desired.last_transition.key == observed.last_transition.key:
             return None
+        # The last transitions differ, so try each branch in the role of `behind`. In the module's example, D2 read O1,
+        # which is still the last transition of `observed`.
         for behind, ahead in ((observed, desired), (desired, observed)):
             has_no_transition_since_read = ahead.read_from_other in behind.commits
             if has_no_transition_since_read:
-                # The last transition is on one branch only. That is correct if it had nothing to write to the other.
+                # A transition may have nothing to write to the other branch, so only missing results prove a loss.
                 return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
-        # Neither branch ends where the other read it. In a shallow clone, `is_ancestor` could miss an older commit.
+        # Look further back for the commits that were read. `is_ancestor` needs the whole history for that.
         if desired.read_from_other or observed.read_from_other:
             fetch_history()
         return self._compare_ancestry(desired, observed)
@@ -134,13 +136,16 @@ class BranchComparison(Struct, frozen=True):
         if len(losses) != 1:
             return None
         behind, ahead = losses[0]
-        # After `git filter-repo`, the commit may merely have a new ID, so only missing results prove a loss.
+        # A rewrite can also outdate the trailers of one branch only. The commit that seems lost then has a new ID.
         if self._has_outdated_ids(behind, ahead):
             return (behind, ahead) if self._lacks_results(desired, observed, ahead) else None
         return behind, ahead
 
     def _matching_commit(self, behind: _Branch, ahead: _Branch) -> str | None:
-        """Return the commit that `behind`'s last transition wrote to `ahead`, or else the one that it read there."""
+        """Return the commit of `ahead` that belongs to `behind`'s last transition, such as D1 for O1.
+
+        If that transition wrote nothing to `ahead`, return the commit of `ahead` that the transition read.
+        """
         for commit in self._walk(ahead.last_transition.oid):
             if commit.key == behind.last_transition.key:
                 return commit.oid
@@ -214,7 +219,8 @@ def _is_lost_from_observed(state: StateDocuments, unit: str, entry: Mapping[str,
         case "imported":
             return observed is None or observed.receipt is None or observed.receipt.run != entry.get("run")
         case "failed" | "uncertain":
-            # A teardown can fail before it starts, which records no condition. No uid means no incarnation.
+            # Expect a condition only of a unit that has a uid and is not being deleted. A teardown can fail before it
+            # starts, which records no condition.
             needs_condition = desired is not None and desired.unit.uid is not None and desired.deletion is None
             return needs_condition and (observed is None or observed.condition is None)
     return False
