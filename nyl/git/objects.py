@@ -14,8 +14,9 @@ from nyl.git.process import Process, stop
 from nyl.git.repository import Repository
 from nyl.git.trees import TreeListing, is_pointer, list_tree
 
-_CHUNK = 1 << 20
-_HEADER = 1 << 12
+_CHUNK_BYTES = 1 << 20
+_BLOB_PREFIX_BYTES = 1 << 12
+_LFS_POINTER_LIMIT_BYTES = 1024
 _T = TypeVar("_T")
 
 
@@ -51,7 +52,7 @@ class ObjectReader:
 
     def read_headers(self, oids: Iterable[str]) -> dict[str, bytes]:
         """Return the first kilobytes of blobs by ID. Raises NYL-GIT-FAILED if one is missing."""
-        return self._read_batch(oids, lambda stdout, size: _read_content(stdout, size)[:_HEADER])
+        return self._read_batch(oids, lambda stdout, size: _read_content(stdout, size)[:_BLOB_PREFIX_BYTES])
 
     def sha256_many(self, oids: Iterable[str]) -> dict[str, BlobFacts]:
         """Hash blobs in chunks, without loading them into memory."""
@@ -75,7 +76,8 @@ class ObjectReader:
         tree = self.resolve(f"{commit}:{folder}", "") if folder else self.resolve(commit, "^{tree}")
         if tree is None:
             raise _failed(f"{folder or 'the root tree'} was not found in {commit}")
-        listing = list_tree(tree, self.read_many, 32 if self._repository.object_format == "sha256" else 20)
+        oid_bytes = 32 if self._repository.object_format == "sha256" else 20
+        listing = list_tree(tree, self.read_many, oid_bytes)
         return TreeListing(listing, folder)
 
     def close(self) -> None:
@@ -128,28 +130,28 @@ class _ProcessEnded(Exception):
 def _pipelined(
     stdin: BinaryIO, stdout: BinaryIO, oids: Sequence[str], consume: Callable[[BinaryIO, int], _T]
 ) -> dict[str, _T]:
-    feeder = threading.Thread(target=_feed, args=(stdin, oids), daemon=True)
+    sender = threading.Thread(target=_send_requests, args=(stdin, oids), daemon=True)
     if len(oids) > 1:
-        feeder.start()
+        sender.start()
     else:
-        _feed(stdin, oids)
+        _send_requests(stdin, oids)
     objects: dict[str, _T] = {}
     missing: str | None = None
     for oid in oids:
-        size = _header(stdout)[1]
+        _, size = _read_object_line(stdout)
         if size is None:
             missing = missing or oid
             continue
         objects[oid] = consume(stdout, size)
         stdout.read(1)
     if len(oids) > 1:
-        feeder.join()
+        sender.join()
     if missing is not None:
         raise _failed(f"object {missing} was not found")
     return objects
 
 
-def _feed(stdin: BinaryIO, oids: Sequence[str]) -> None:
+def _send_requests(stdin: BinaryIO, oids: Sequence[str]) -> None:
     try:
         stdin.write("".join(f"{oid}\n" for oid in oids).encode())
         stdin.flush()
@@ -157,7 +159,7 @@ def _feed(stdin: BinaryIO, oids: Sequence[str]) -> None:
         return  # The reader detects and reports the end of the output.
 
 
-def _header(stdout: BinaryIO) -> tuple[str, int | None]:
+def _read_object_line(stdout: BinaryIO) -> tuple[str, int | None]:
     line = stdout.readline()
     if not line:
         raise _ProcessEnded
@@ -168,8 +170,8 @@ def _header(stdout: BinaryIO) -> tuple[str, int | None]:
 
 
 def _identify(stdin: BinaryIO, stdout: BinaryIO, name: str) -> str | None:
-    _feed(stdin, [name])
-    oid, size = _header(stdout)
+    _send_requests(stdin, [name])
+    oid, size = _read_object_line(stdout)
     if size is None:
         return None
     for _ in _chunks(stdout, size):
@@ -180,7 +182,7 @@ def _identify(stdin: BinaryIO, stdout: BinaryIO, name: str) -> str | None:
 
 def _chunks(stdout: BinaryIO, size: int) -> Iterator[bytes]:
     while size:
-        chunk = stdout.read(min(size, _CHUNK))
+        chunk = stdout.read(min(size, _CHUNK_BYTES))
         if not chunk:
             raise _ProcessEnded
         size -= len(chunk)
@@ -200,7 +202,7 @@ def _hash_blob(stdout: BinaryIO, size: int) -> BlobFacts:
     first = True
     for chunk in _chunks(stdout, size):
         if first:
-            pointer = size < 1024 and is_pointer(chunk)
+            pointer = size < _LFS_POINTER_LIMIT_BYTES and is_pointer(chunk)
             first = False
         digest.update(chunk)
     return BlobFacts(digest.hexdigest(), pointer, size)

@@ -49,7 +49,7 @@ def reconcile_losses(question: Question, request: ReconcileRequest, report: Repo
             paragraphs.append(_loss_list(f"These changes can lose data in {section.environment}:", losses))
             paragraphs.append(_keeping_advice(rows))
         elif section.environment in question.pauses:
-            paragraphs.append(_undone_rollback(section, report.facts, request))
+            paragraphs.append(_rollback_warning(section, report.facts, request))
     return "\n".join(filter(None, paragraphs))
 
 
@@ -97,7 +97,7 @@ def _keeping_advice(rows: Iterable[UnitReport]) -> str:
     return _text([*wrapped("To keep the volumes, first run:"), *(f"  {one_line(line)}" for line in commands)])
 
 
-def _undone_rollback(section: EnvironmentReport, facts: Facts | None, request: ReconcileRequest) -> str:
+def _rollback_warning(section: EnvironmentReport, facts: Facts | None, request: ReconcileRequest) -> str:
     pause = section.pause
     commit = section.source
     assert pause is not None

@@ -51,7 +51,7 @@ def post_comment(inputs: ActionInputs, compose: _Compose, around: Surroundings, 
     try:
         context = ActionsContext.from_environ(around.environ)
         if context is not None and (wants_comment(inputs.comment, context) or _reports_manual_run(inputs, context)):
-            _post(inputs, compose, context, around, create)
+            _post_to_pull_requests(inputs, compose, context, around, create)
     except Exception as error:
         report_comment_failure(inputs.comment, error, context)
 
@@ -69,7 +69,7 @@ def wants_comment(mode: CommentMode, context: ActionsContext) -> bool:
     return context.pull_request is not None or (mode is CommentMode.ALWAYS and context.event == PUSH)
 
 
-def _post(
+def _post_to_pull_requests(
     inputs: ActionInputs, compose: _Compose, context: ActionsContext, process: Surroundings, create: bool
 ) -> None:
     from nyl.cli.comment import CommentResult, postable
@@ -98,7 +98,12 @@ def report_comment_failure(mode: CommentMode, error: Exception, context: Actions
     """Log why a comment could not be posted, without failing the step."""
     problems = diagnose(error)
     is_fork = bool(context and context.pull_request and context.pull_request.is_fork)
-    severity = "error" if mode is CommentMode.ALWAYS else "notice" if is_fork else "warning"
+    if mode is CommentMode.ALWAYS:
+        severity = "error"
+    elif is_fork:
+        severity = "notice"
+    else:
+        severity = "warning"
     reasons = "\n".join(f"{problem.message}\nfix: {problem.fix}" for problem in problems)
     message = f"Could not post the report as a pull request comment. {reasons}"
     write_out(f"{workflow_command(severity, message, title=problems[0].code.value)}\n")

@@ -112,9 +112,9 @@ class Rotations:
         The receipt also lists the rotations that other units have yet to receive, so that `_was_reported` finds them.
         """
         current = self._current_file
-        pending = {each.key for each in self._old_at_start if each.unit != unit}
+        old_in_other_units = {each.key for each in self._old_at_start if each.unit != unit}
         versions = current.versions(self._keys_by_unit.get(unit, ()))
-        return replace(receipt, secret_versions=versions, reported_rotations=current.versions(pending))
+        return replace(receipt, secret_versions=versions, reported_rotations=current.versions(old_in_other_units))
 
     def warnings(
         self,
@@ -128,16 +128,19 @@ class Rotations:
 
         `resolutions` has each unit's status, and `ledger` is the state with this run's results on top.
         """
-        names = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
-        old = self._old_secrets_of(names, ledger.observed_of)
+        readers = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
+        old = self._old_secrets_of(readers, ledger.observed_of)
         # `secrets.redeploy` updates some of these units. The others may need --reapply.
         redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
         redeployed_units = {each.unit for each in redeployed}
-        others = [each for each in old if each.unit not in redeployed_units]
+        not_redeployed = [each for each in old if each.unit not in redeployed_units]
+
         stays_at_kept_commit = self._stays_at_kept_commit(is_status=is_status)
         needs_reapply = _needs_reapply_at_kept_commit if stays_at_kept_commit else _needs_reapply
         units = self._prepared.units
-        to_reapply = [each for each in others if needs_reapply(units[each.unit], resolutions[each.unit], ledger)]
+        to_reapply = [
+            each for each in not_redeployed if needs_reapply(units[each.unit], resolutions[each.unit], ledger)
+        ]
         warnings = self._reapply_warnings(to_reapply, _failed_units(resolutions, ledger))
         # Merging a pull request does not deploy a promoted environment, so `secrets.redeploy` is not enough there.
         if redeployed and self._commit_under_review and self._prepared.environment.source.promotion_path:

@@ -156,9 +156,10 @@ class Executions(Struct, frozen=True):
             document = with_teardown_copy(document, observed)
         decision = resolution.decision
         # `limit` is what the plan may change, for example with --plan.
-        permission = allowed_change(decision.approval, decision.limit)
+        permission = allowed_change(approval=decision.approval, limit=decision.limit)
         # With `drifted`, the driver also reverts manual changes. `restores` is set after drift, and by --reapply.
-        receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=decision.restores)
+        reverts_manual_changes = decision.restores
+        receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
         changed = changes_of(unit, resolution, self.ledger)
 
         def run() -> Outcome:
@@ -392,7 +393,8 @@ def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) 
         return observed
     # `confirmed` means that the driver has reported its resources at run time, and `wanted` then lists them. A unit
     # that fails after that point may have created resources, so it keeps the claims.
-    if request.confirmed or isinstance(outcome, Succeeded):
+    driver_reported_resources = request.confirmed
+    if driver_reported_resources or isinstance(outcome, Succeeded):
         return replace(observed, claims=request.wanted)
     return observed
 

@@ -236,11 +236,11 @@ def _policies_at(workspace: Workspace, commit: str, origin: str) -> dict[str, Po
     try:
         project = workspace.project_at(commit)
     except NylError as error:
-        causes = {each.location.file: each for each in error.diagnostics if each.location}
-        files = sorted(file for file in causes if file in workspace.listing(commit))
-        for file, text in workspace.tree_at(commit).read_many(files).items():
+        errors_by_file = {each.location.file: each for each in error.diagnostics if each.location}
+        invalid_files = sorted(file for file in errors_by_file if file in workspace.listing(commit))
+        for file, text in workspace.tree_at(commit).read_many(invalid_files).items():
             if _DECLARES_POLICY.search(text):
-                raise _unreadable(commit, causes[file]) from error
+                raise _unreadable(commit, errors_by_file[file]) from error
         project = workspace.partial_project_at(commit)
     content = workspace.content(commit)
     return {

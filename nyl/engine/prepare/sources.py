@@ -138,7 +138,8 @@ def as_squashed(workspace: Workspace, source: Source) -> str:
 def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> None:
     """Add the refs that select and protect the environments' source commits to the first fetch."""
     remote = SourceRemote(workspace)
-    if remote.is_embedded:
+    reads_only_local_refs = remote.is_embedded
+    if reads_only_local_refs:
         return
     if workspace.config.secrets.uses_sops:
         remote.watch([remote.default_pattern, *remote.branch_names])  # `SecretsFile` looks there for newer secrets

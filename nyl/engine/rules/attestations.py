@@ -134,7 +134,7 @@ class UnitAttestations(Struct, frozen=True):
 
     def later_dependency(self, unit: str) -> str | None:
         """Return the nearest dependency that ran after a unit, unless the stored document already reflects that."""
-        later = [name for name in self._tested_units(unit) if self._ran_after(name, unit)]
+        later = [name for name in self._unit_and_dependencies(unit) if self._ran_after(name, unit)]
         document = self._latest_document(unit)
         if document and not self._ran_in_this_run(unit):
             later += _foreign_dependencies_run_since(self._foreign_runs(unit), document, self._observed(unit))
@@ -147,11 +147,11 @@ class UnitAttestations(Struct, frozen=True):
             document = after_checkpoint(document, self.checkpoints[unit])
         return document_for(document, receipt_subject(self._observed(unit)))
 
-    def _tested_units(self, unit: str) -> list[str]:
+    def _unit_and_dependencies(self, unit: str) -> list[str]:
         return _with_dependencies(unit, lambda name: self._dependencies(name).units)
 
     def _foreign_runs(self, unit: str) -> dict[str, str]:
-        dependencies = map(self._dependencies, self._tested_units(unit))
+        dependencies = map(self._dependencies, self._unit_and_dependencies(unit))
         return {name: run for each in dependencies for name, run in each.foreign_runs.items()}
 
     def _observed(self, unit: str) -> ObservedUnit | None:
@@ -181,14 +181,15 @@ class UnitAttestations(Struct, frozen=True):
     def _ran_after(self, dependency: str, unit: str) -> bool:
         unit_receipt = receipt_subject(self._observed(unit))
         dependency_receipt = receipt_subject(self._observed(dependency))
-        if unit_receipt and dependency_receipt and self._may_be_adopted(unit, unit_receipt):
+        if unit_receipt and dependency_receipt and self._may_be_from_recovery(unit, unit_receipt):
             # Later runs may have been recorded before the adoption, so only the run IDs give the order.
             return str(dependency_receipt.run) > str(unit_receipt.run)
         return self._rank(dependency) > self._rank(unit)
 
-    def _may_be_adopted(self, unit: str, receipt: Subject) -> bool:
+    def _may_be_from_recovery(self, unit: str, receipt: Subject) -> bool:
         """Return whether a new receipt is from a dead run whose checkpoints were kept for `nyl recover --accept`."""
-        return self._has_new_receipt(unit) and receipt.run in set(self.snapshot.evidence)
+        runs_kept_for_recovery = set(self.snapshot.evidence)
+        return self._has_new_receipt(unit) and receipt.run in runs_kept_for_recovery
 
 
 def merge_results(stored: Attestations | None, subject: Subject, new: Mapping[str, Attestation]) -> Attestations | None:
