@@ -140,8 +140,9 @@ class CommitFiles:
     def encoded_since(self, before: "CommitFiles | None", kind: str, name: str) -> Iterator[Unreadable]:
         """Yield the encoded files, changed since `before`, into which the resource `kind` `name` may have moved.
 
-        A file with decoded text must mention the resource. Otherwise, a file that was already encoded must have grown
-        by the size of a declaration. Any other file counts.
+        If `db` has disappeared, a file whose decoded text is available counts only if that text mentions `db`. Without
+        the text, a file that was encoded before counts only if it has grown by enough to hold a declaration. A new or
+        newly encoded file without decoded text always counts.
         """
         from nyl.project.parsing.envelope_scan import content_size
 
@@ -181,7 +182,7 @@ class CommitFiles:
         return None
 
     def namesakes(self, file: str) -> set[str]:
-        """Return the encoded files that `file` may have become: those with the same name, in any directory."""
+        """Return the encoded files with the same name as `file`, such as `secret/db.yaml` for `units/db.yaml`."""
         name = posixpath.basename(file)
         same_name = (other for other in self.project.files if posixpath.basename(other) == name)
         return {other for other in same_name if self._unreadable_if_encoded(other)}
@@ -241,6 +242,7 @@ def _deserves_warning(skipped: Unreadable, project: Project, root: Path | None) 
         return True
     if skipped.cause is UnreadableCause.LFS:
         return not skipped.location.file.endswith(".json")  # JSON in LFS is usually data
+    # What remains is a link, which can only be inspected in a working tree.
     if root is None:
         return False
     documents = documents_behind(skipped, project, root)

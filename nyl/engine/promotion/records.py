@@ -56,7 +56,7 @@ def promotion_record(
         "reason": request.reason,
         **({"url": requester.url} if requester.url else {}),
     }
-    if restored is not None:
+    if restored is not None:  # A rollback repeats the earlier record under a new sequence number.
         # Only the values that the path has gained since the restored promotion come from the source, and only if its
         # history still has that version.
         new_selectors = {name: selector for name, selector in path.values.items() if name not in restored.values}
@@ -72,7 +72,7 @@ def promotion_record(
             requested=requested,
             restores=original_sequence,
         )
-    else:
+    else:  # The record is built from the chosen version.
         assert state is not None
         waiver = EvidenceOverride(request.reason) if request.waives_evidence else None
         record = PromotionRecord(
@@ -130,7 +130,7 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
     def warning(code: Code, message: str, fix: str) -> Diagnostic:
         return Diagnostic(code, message, fix, Severity.WARNING, path.to_environment)
 
-    # Only --revision and --chosen-revision can select a version that the source has undone.
+    # Only --revision and --state-revision can select a version that the source has undone.
     may_be_undone = request.names_state and not record.rollback
     if chosen and may_be_undone and (undone_message := search.source_rollback(chosen)):
         fix = Sentence("check ", command("history", source), " before you deploy this commit")

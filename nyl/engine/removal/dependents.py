@@ -1,11 +1,13 @@
 """Find the consumers of a leaving unit, in its own environment and in others.
 
-Suppose that `db` leaves `dev`. Its teardown waits or stops while one of these *dependents* uses it:
+Suppose that `db` leaves `dev`. Its teardown waits or stops while one of these consumers uses it:
 
 * A unit of `dev` that was deployed with it. `recorded_needs` reads each unit's producers, its *needs*, from the state.
 * A *reader* in `dev`, whose files in the source refer to the directory or the resources of `db`, as the `config_path`
   of a Terragrunt `dependency` does. `declared_readers` finds these.
 * A unit of another environment. `ForeignDependents` reads the other states and declarations.
+
+Each consumer is reported as a `Dependent`. Function and parameter names also call it a *user*.
 
 The state has two *documents* for each unit: the desired one, `document`, and the `observed` one. A consumer's documents
 list its producers, but `db` may have been renamed or moved to another environment since. A reference, such as
@@ -124,7 +126,7 @@ class ForeignDependents:
 
     @property
     def is_for_preview(self) -> bool:
-        """Whether the environment is a preview, which no other environment can use."""
+        """Whether `environment` is a preview, which no other one can use. `is_preview` only means a dry run."""
         return self.environment in self.environments and self.environments[self.environment].is_preview
 
     def remains(self, user: Dependent) -> bool:
@@ -208,8 +210,8 @@ class ForeignDependents:
         directory = _resolved_directory(document, workspace, commit)
         for other in others:
             for reader in edges.readers(other, directory):
-                # `derived` lists the producers that nyl has found from the reader's directories. A deployment records
-                # those like `dependsOn` entries, so `_consumers_in` already finds the reader in its state.
+                # If nyl has matched the directory to `unit`, it lists that unit in `reader.derived`, and a deployment
+                # records the dependency. Skip such a reader, because `_consumers_in` finds it in its state.
                 is_matched_to_unit = UnitAddress(unit, self.environment) in reader.derived
                 if not is_matched_to_unit:
                     yield Dependent(reader.name, other.name, directory=directory)
@@ -388,8 +390,8 @@ def _references_to(
 ) -> tuple[str, ...]:
     """Return the units in another environment's `state` that may use `unit` of `environment`.
 
-    `names` has the state of `environment`, to find the unit's directory, resources and former names. Without it, only a
-    dependency on the unit's present name counts.
+    `state` has the consumers. `names` indexes the state of `environment`, which has the unit's directory, resources and
+    former names. Without `names`, only a dependency on the unit's present name counts.
     """
     # Code written for nyl 0.1.0 imports this function as `references_to`. It passes the state of `environment` as
     # `producer` instead of `names`.

@@ -137,13 +137,13 @@ def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: Ru
 def settle_without_keys(ledger: Ledger, units: Mapping[str, CheckedUnit]) -> None:
     """Import the results of dead runs that will not be compared with a current execution key."""
     takeover = ledger.takeover
-    # The key does not matter for some results, such as those of teardowns and interrupted executions.
+    # `settled_at_once` lists the units whose result needs no key, such as a teardown or an interrupted execution.
     for name in takeover.settled_at_once:
         ledger.settle(name, key=None)
     # The other results need a key. There will be none if the unit is not among `units`, or has changed its kind.
     for name in takeover.pending:
         unit = units.get(name)
-        started_kind = takeover.kind_left(name)
+        started_kind = takeover.kind_left(name)  # the apiVersion and kind in the dead run's start record
         declared_kind = (unit.rendered.api_version, unit.rendered.kind) if unit else None
         has_changed_kind = started_kind is not None and started_kind != declared_kind
         if unit is None or has_changed_kind:
@@ -205,6 +205,7 @@ def imported_state(store: StateStore, now: Instant, take: Callable[[], "Session"
     """
     snapshot = store.read()
     availability = assess_lease(snapshot.lease, snapshot.runs, now)
+    # `importable` is false while a run may still be alive.
     awaits_import = not availability.free and availability.importable
     if not awaits_import:
         return snapshot
@@ -376,9 +377,9 @@ def _is_result_needed(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_
         return False
     run = saved.record.run
     observed = snapshot.observed.get(unit)
-    # The import made the unit uncertain. If its record is unchanged anyway, an operator has cleared that condition to
-    # allow a retry, which has not run yet. The result is then needed only if it is a success with the desired inputs.
     if not has_changed:
+        # The import made the unit uncertain, but its record is back to what the run read. An operator has therefore
+        # allowed a retry, which has not run yet. Only a success with the desired inputs is still needed.
         return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
     if observed is None or observed.condition is None:
         return False

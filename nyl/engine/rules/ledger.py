@@ -75,7 +75,10 @@ StoredArtifact = Callable[[StateSnapshot, str, str], Data]
 
 
 class Ledger(Struct, dict=True):
-    """Accumulates a run's results. `snapshot` is not modified, except for renames."""
+    """Accumulates a run's results. `snapshot` is not modified, except for renames.
+
+    The fields up to `dropped` hold the units' records. The later ones keep the run's other findings.
+    """
 
     snapshot: StateSnapshot
     stored_artifact: StoredArtifact
@@ -341,10 +344,11 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 
 
 def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
-    """Return `moved`, in which `units` have their new names, with their attempts and failures from `target`.
+    """Keep the attempts and failures of the records that a rename replaces. `units` are the new names.
 
-    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. `target` has that
-    failed record, which the rename replaces. Its attempt is kept, unless it had the same inputs as `db`.
+    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. `target` is the state
+    with that failed `store`. `moved` is the state after the rename, in which the record of `db` has replaced it. The
+    result keeps the failed attempt, unless it had the same inputs as `db`.
     """
     desired = dict(moved.desired)
     observed = dict(moved.observed)
@@ -456,7 +460,7 @@ def _stored_names_of_dead_runs(
 
 
 def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], stored_name: str | None) -> list[str]:
-    """Return the leaving units that a unit's `movedFrom` lists."""
+    """Return the leaving units that a unit's `movedFrom` lists. `stored_name` is its name in the state."""
     listed = [old for old in dict.fromkeys(unit.former_names) if old in leaving]
     if listed:
         # Ignore records without an incarnation. If there are only such records, take the last one.
@@ -471,7 +475,10 @@ def _declared_old_names(unit: RenderedUnit, leaving: Mapping[str, DesiredUnit], 
 def _units_sharing_a_name(
     document: DesiredUnit, new: Iterable[RenderedUnit], previous_units: Collection[str], history: NamesInHistory | None
 ) -> list[RenderedUnit]:
-    """Return the new units that share a former name with a leaving one, as after a revert or a skipped rename."""
+    """Return the new units that share a former name with a leaving one, as after a revert or a skipped rename.
+
+    `document` is the leaving unit. `previous_units` is the ownership set that the state last recorded.
+    """
     candidates = [unit for unit in new if _may_be_renamed_to(document, unit, previous_units)]
     if not candidates or document.unit.uid is None:
         return []
@@ -494,8 +501,8 @@ def _may_be_renamed_to(document: DesiredUnit, unit: RenderedUnit, previous_units
         return False
     if unit.name not in previous_units:
         return True
-    # The environment already had this name next to the leaving unit. Without a `movedFrom`, it was reused for
-    # something else.
+    # The environment already had a unit of this name. That is a different unit, unless it has a `movedFrom`, or the
+    # leaving unit's `movedFrom` lists it.
     return bool(unit.former_names) or unit.name in moved_from(document.spec)
 
 

@@ -55,7 +55,7 @@ Needs = Mapping[str, frozenset[str]]
 
 
 class TeardownStatus(Enum):
-    """The status of a unit that is being deleted."""
+    """The status of a leaving unit. Its deletion proceeds if it is READY, RETAIN or RELEASE, and otherwise waits."""
 
     READY = "ready"
     """The teardown may start or continue."""
@@ -70,7 +70,7 @@ class TeardownStatus(Enum):
     HAS_PRODUCERS = "has-producers"
     """It keeps its resources, and stays in the state so that the units that it uses are not torn down."""
     BEHIND = "behind"
-    """It waits for its leaving consumers, which must go first."""
+    """Its leaving consumers must go first. Unlike with WAITING, they may finish in this run."""
     WAITING = "waiting"
     """A consumer's teardown has started, and continues in a later run. It may wait for Argo CD, for example."""
     UNAPPROVED = "unapproved"
@@ -78,7 +78,7 @@ class TeardownStatus(Enum):
     UNREADY = "unready"
     """It needs --allow-incomplete, because its driver has listed obstacles to a complete teardown in `readiness`."""
     HAS_DEPENDENTS = "has-dependents"
-    """A remaining unit depends on it."""
+    """A unit that stays, or keeps its resources, depends on it."""
     HELD = "held"
     FAILED = "failed"
     UNCERTAIN = "uncertain"
@@ -192,11 +192,15 @@ _REJECTED = (
     TeardownStatus.UNREADY,
     TeardownStatus.BROKEN,
 )
+"""The statuses for which a request from `nyl teardown` is not recorded."""
 _WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
 class TeardownIntent(Struct, frozen=True):
-    """The options of `nyl teardown`. `everything` is --all, a "decommission"; `hold` holds the units afterwards."""
+    """The options of `nyl teardown`, unlike a `DeletionIntent`, which records whether a unit keeps its resources.
+
+    `everything` is --all, a "decommission". `hold` holds the units afterwards.
+    """
 
     requested: TeardownRequested
     everything: bool = False
@@ -228,7 +232,8 @@ def decide_teardown(
     document = facts.document
     subject = _approval_subject(facts)
     approval_wait = missing_approval(subject, approval, _approval_requirement(facts)) if needs_approvals else None
-    # Unless it was requested or has started, a teardown needs the option: a mistyped selector removes units too.
+    # A teardown is "permitted" once it was requested or has started. Any other needs --allow-teardown, because a
+    # mistyped selector removes units too.
     needs_allow_teardown = not is_permitted(document)
     needed_options = GrantedOptions(
         approval=approval_wait is not None,
@@ -471,7 +476,7 @@ def _ready(facts: TeardownFacts, approval: Consent | None) -> TeardownDecision:
 
 
 def _waiting_reason(facts: TeardownFacts) -> str:
-    """Explain why a READY teardown is due: it is retried, continues, or starts."""
+    """Explain why a READY teardown is waiting to run: it is retried, continues, or starts."""
     observed = facts.observed
     deletion = facts.document.deletion
     condition = observed.condition if observed else None

@@ -55,7 +55,10 @@ class Kubectl(Struct, frozen=True):
     context: str | None = None
 
     def run(self, verb: KubectlVerb, manifests: bytes, *options: str) -> KubectlResult:
-        """Run a command; diff and apply are server-side. Raises NYL-KUBECTL-UNAVAILABLE and NYL-RUN-CANCELLED."""
+        """Run a command with `manifests` as its input. Diff and apply are server-side.
+
+        If kubectl fails, the result has a `failure`. Raises NYL-KUBECTL-UNAVAILABLE and NYL-RUN-CANCELLED.
+        """
         errors = bytearray()
 
         def keep(data: bytes) -> None:

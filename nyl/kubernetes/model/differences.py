@@ -95,7 +95,7 @@ def _header(group: Sequence[_Opcode], offset: int) -> str:
 
 def _range(start: int, end: int, offset: int) -> str:
     length = end - start
-    first = start + offset + (1 if length else 0)
+    first = start + offset + (1 if length else 0)  # An empty range has the number of the line before it.
     return str(first) if length == 1 else f"{first},{length}"
 
 

@@ -1,5 +1,8 @@
 """Build and parse the names of an environment's refs, and the file paths on them.
 
+For example, `desired/units/db.yaml` and `observed/units/db.yaml` are files on the *state refs*. The lease and the
+per-run refs of `dev` are its *coordination refs*, such as `PREFIX/dev/lease` and `PREFIX/dev/runs/RUN`.
+
 Unit and artifact names are arbitrary text. A file name keeps letters, digits, `-`, `_` and `.`; every other character,
 a leading dot, and the dot of a final `.yaml` are percent-encoded. The encoding is injective, cannot escape its
 directory, and keeps the directory of unit `a.yaml` distinct from the file of unit `a`.
@@ -43,6 +46,7 @@ class FileRole(StrEnum):
 
 
 DESIRED_ROLES = frozenset({FileRole.STATE, FileRole.ENVIRONMENT, FileRole.DESIRED, FileRole.PROMOTION})
+"""The files on the desired ref. `OBSERVED_ROLES` are those on the observed ref."""
 
 OBSERVED_ROLES = frozenset(
     {FileRole.STATE, FileRole.OBSERVED, FileRole.ARTIFACT, FileRole.OBSERVATION, FileRole.ATTESTATIONS}
