@@ -240,7 +240,7 @@ class ReportFiles(Struct, frozen=True):
 
     def document(self) -> dict[str, Any] | None:
         """Read the JSON report, or return None if the command failed before writing it."""
-        return json.loads(_without_plan_texts(self.json)) if self.json.is_file() else None
+        return json.loads(_read_without_plan_texts(self.json)) if self.json.is_file() else None
 
 
 WRITING = (
@@ -351,7 +351,7 @@ def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dic
     """
     file = Path(inputs.plan_file)
     with reading_plan_file(inputs):
-        content = file.read_bytes() if with_plan_texts else _without_plan_texts(file)
+        content = file.read_bytes() if with_plan_texts else _read_without_plan_texts(file)
         sections = json.loads(content)["environments"]
         return {
             environment: {name: unit for name, unit in section["units"].items() if unit["action"] != Action.NONE}
@@ -363,11 +363,11 @@ def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dic
 def planned_section(inputs: ActionInputs) -> PlannedSection:
     """Return the plan file's section for the step's only environment. Raises NYL-ACTION-INPUT."""
     with reading_plan_file(inputs):
-        sections = json.loads(_without_plan_texts(Path(inputs.plan_file)))["environments"]
+        sections = json.loads(_read_without_plan_texts(Path(inputs.plan_file)))["environments"]
         return msgspec.convert(sections[inputs.environments[0]], PlannedSection)
 
 
-def _without_plan_texts(report_file: Path) -> bytes:
+def _read_without_plan_texts(report_file: Path) -> bytes:
     content, _file_digest = read_report_file(report_file)
     return content
 
@@ -458,7 +458,6 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
     command = inputs.operation
     form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
-    on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
         ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
@@ -491,23 +490,37 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("unit", inputs.unit, *form_commands),
         ("id", inputs.id, *form_commands),
         ("from-environment", inputs.from_environment, *form_commands),
-        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *form_commands),
+        ("on-pause", inputs.on_pause is not OnPause.WARN, Operation.RECONCILE, Operation.WAIT, *form_commands),
     ):
         if value and command not in supported:
             problems.add(_misplaced(name, command, " and ".join(supported)))
 
 
 def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
-    command = inputs.operation
     _check_plan_file(inputs, problems)
+    _check_required(inputs, problems)
+    _check_plan_stages(inputs, problems)
+    _check_selection(inputs, problems)
+    _check_single_environment(inputs, problems)
+    _check_issue(inputs, problems)
+    if len(inputs.comment_key) > LONGEST_KEY:
+        message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
+        problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
+
+
+def _check_required(inputs: ActionInputs, problems: Problems) -> None:
+    command = inputs.operation
     if command is Operation.WAIT and not inputs.wait_for_runs:
         problems.add(_invalid("The command wait requires wait-for-runs.", "set `wait-for-runs: 30m`"))
     ignores_reviews = command is Operation.RECONCILE and not inputs.require_review
     if ignores_reviews and inputs.compare_values is CompareValues.IF_REVIEWED:
         message = "The input `compare-values: if-reviewed` requires require-review."
         problems.add(_invalid(message, "set `require-review: true`, or remove `compare-values`"))
+
+
+def _check_selection(inputs: ActionInputs, problems: Problems) -> None:
+    command = inputs.operation
     has_selector_or_group = inputs.selectors or inputs.groups
-    _check_plan_stages(inputs, problems)
     if command is Operation.SELECT_PIPELINES and (inputs.environments or has_selector_or_group or inputs.arguments):
         fix = "remove `environment`, `selector`, `group` and `args`"
         problems.add(_invalid("The command select-pipelines considers the whole project.", fix))
@@ -518,11 +531,6 @@ def _check_combinations(inputs: ActionInputs, problems: Problems) -> None:
                 "set the `path` input to a PromotionPath's name, and remove `environment`, `selector` and `group`",
             )
         )
-    _check_single_environment(inputs, problems)
-    _check_issue(inputs, problems)
-    if len(inputs.comment_key) > LONGEST_KEY:
-        message = f"The input comment-key has {len(inputs.comment_key)} characters; the maximum is {LONGEST_KEY}."
-        problems.add(_invalid(message, "use a shorter key that is unique within the pull request"))
 
 
 def _check_single_environment(inputs: ActionInputs, problems: Problems) -> None:

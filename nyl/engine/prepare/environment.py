@@ -209,19 +209,19 @@ def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, oth
     """
     units = _validated_units(workspace, rendered, others)
     if rendered.unit_sources is None:
-        sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
+        unit_sources = UnitSources(workspace, rendered.environment, rendered.source, rendered.project.repositories)
     else:
-        sources = replace(rendered.unit_sources, source=rendered.source)
+        unit_sources = replace(rendered.unit_sources, source=rendered.source)
     problems = Problems()
     contents: dict[str, UnitContents] = {}
     for name, unit in units.items():
         try:
-            contents[name] = sources.contents(unit)
+            contents[name] = unit_sources.contents(unit)
         except NylError as error:
             problems.add(unit.located(error).about(environment=rendered.name))
     problems.raise_any()
     readers: dict[object, ObjectReader] = {workspace.repository: workspace.objects}
-    readers |= {remote.repository: remote.objects for remote in sources.remotes.values()}
+    readers |= {remote.repository: remote.objects for remote in unit_sources.remotes.values()}
     reader = InputReader(workspace.cache, readers)
     inputs = reader.read(contents.values())
     order = dependency_order({name: unit.needs for name, unit in units.items()})
@@ -313,11 +313,11 @@ class SourceProjects:
             exclusively=self._branch_lock,
             check_project=self._check_project,
             clock=self._workspace.clock,
-            checked_out=partial(self._project_at_head, scope),
+            checked_out=partial(self._checked_out_project, scope),
             peek_publication=self._peek_publication,
         )
 
-    def _project_at_head(self, scope: str | None) -> SourceProject | None:
+    def _checked_out_project(self, scope: str | None) -> SourceProject | None:
         head = self._workspace.head
         return None if head is None else self.at(head, scope)
 

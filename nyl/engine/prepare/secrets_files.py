@@ -57,7 +57,7 @@ class SecretsFile:
         self._proposed = proposed
         self._remote = SourceRemote(workspace)
         self._files: dict[str, SopsFile] = {}
-        self.name = self._name(workspace.config.secrets)
+        self.name = self._configured_name(workspace.config.secrets)
 
     @cached_property
     def current(self) -> SopsFile:
@@ -92,8 +92,8 @@ class SecretsFile:
         # If a branch contains the source commit, advise taking the secrets from that branch instead.
         for tip in self._ref_by_tip:
             if is_ancestor(self._workspace.repository, source.tip, [tip]):
-                fix = self._update_step(tip, may_pull=self._is_own_branch(tip) or self._is_detached_behind(tip))
-        raise self._outdated(f"commit {commit}", f"which {self._environment} deploys", fix)
+                fix = self._update_instruction(tip, may_pull=self._is_own_branch(tip) or self._is_detached_behind(tip))
+        raise self._outdated_error(f"commit {commit}", f"which {self._environment} deploys", fix)
 
     def check_deployed(self, observed: Iterable[ObservedUnit], keys: Collection[str]) -> None:
         """Raise NYL-SECRET-OUTDATED if a unit has already run with a newer value of one of these keys."""
@@ -105,9 +105,10 @@ class SecretsFile:
                 if key not in checkout_ids or checkout_ids[key] == deployed_id:
                     continue
                 if tip := self._tip_that_rotated(key, deployed_id):
-                    branch = self._branch(tip)
-                    fix = self._update_step(tip, may_pull=self._is_own_branch(tip))
-                    raise self._outdated(branch, f"and unit {document.unit.name} last ran with another {key}", fix)
+                    branch = self._describe_branch(tip)
+                    fix = self._update_instruction(tip, may_pull=self._is_own_branch(tip))
+                    detail = f"and unit {document.unit.name} last ran with another {key}"
+                    raise self._outdated_error(branch, detail, fix)
 
     def merged_keys(self, source: Source, keys: Collection[str]) -> set[str]:
         """Return the keys whose value in `current` is merged, so that `secrets.redeploy` may deploy it.
@@ -137,9 +138,11 @@ class SecretsFile:
         for tip, missing in self._missing_by_tip.items():
             replaced = sorted(missing.keys.intersection(keys))
             if replaced and missing.is_checkout_behind:
-                branch = self._branch(tip)
-                fix = f"to deploy the newer value too, {self._update_step(tip, may_pull=self._is_own_branch(tip))}"
-                error = self._outdated(branch, f"which has changed {enumerated(replaced)}", fix, _NO_ACTION)
+                branch = self._describe_branch(tip)
+                fix = (
+                    f"to deploy the newer value too, {self._update_instruction(tip, may_pull=self._is_own_branch(tip))}"
+                )
+                error = self._outdated_error(branch, f"which has changed {enumerated(replaced)}", fix, _NO_ACTION)
                 return [replace(error.diagnostic, severity=Severity.WARNING)]
         return []
 
@@ -155,7 +158,7 @@ class SecretsFile:
             )
 
     def _has_uncommitted_changes(self) -> bool:
-        path = self._path(self._workspace.project_folder, self.name)
+        path = self._repository_path(self._workspace.project_folder, self.name)
         return path is not None and bool(worktree_changes(self._workspace.repository, path))
 
     def _tip_that_rotated(self, key: str, deployed_id: str) -> str | None:
@@ -168,12 +171,14 @@ class SecretsFile:
                 return tip
         return None
 
-    def _outdated(self, commit_or_branch: str, detail: str, fix: str, fix_in_workflow: str = _IN_WORKFLOW) -> NylError:
+    def _outdated_error(
+        self, commit_or_branch: str, detail: str, fix: str, fix_in_workflow: str = _IN_WORKFLOW
+    ) -> NylError:
         message = f"The checkout has an older {self.name} than {commit_or_branch}, {detail}."
         step = Sentence(Phrase(fix, in_workflow=fix_in_workflow))
         return NylError(Code.SECRET_OUTDATED, message, step, environment=self._environment)
 
-    def _update_step(self, tip: str, *, may_pull: bool) -> str:
+    def _update_instruction(self, tip: str, *, may_pull: bool) -> str:
         """Return the instruction for getting a tip's secrets: pull the branch, or take only its file or values.
 
         `may_pull` is False where pulling would add unreleased code, as to a tag, a hotfix or a release branch.
@@ -181,14 +186,14 @@ class SecretsFile:
         if may_pull:
             return self._remote.update_step(self._ref_by_tip[tip], tip)
         retry = ", then commit, push and try again" if self._remote.branch_names else " and try again"
-        path = self._path(self._workspace.project_folder, self.name)
+        path = self._repository_path(self._workspace.project_folder, self.name)
         missing_keys = self._missing_by_tip[tip].keys
         differing_keys = self.current.changed_keys(self.at(tip))
         has_own_changes = differing_keys != missing_keys or self._has_uncommitted_changes()
         # `git checkout` would overwrite the checkout's own changes. And if the tip reads another file, the one with the
         # checkout's name is missing there, or stale.
         if has_own_changes or path is None or path != self._path_at(tip):
-            return f"copy the newer values from {self._branch(tip)} with `sops edit`{retry}"
+            return f"copy the newer values from {self._describe_branch(tip)} with `sops edit`{retry}"
         return f"run `git checkout {tip[:12]} -- {shlex.quote(f':/{path}')}`{retry}"
 
     def _is_own_branch(self, tip: str) -> bool:
@@ -197,7 +202,7 @@ class SecretsFile:
     def _is_detached_behind(self, tip: str) -> bool:
         return not self._remote.branch_names and self._missing_by_tip[tip].is_checkout_behind
 
-    def _branch(self, tip: str) -> str:
+    def _describe_branch(self, tip: str) -> str:
         return f"branch {self._remote.spelled(self._ref_by_tip[tip]).removeprefix('refs/heads/')}"
 
     @cached_property
@@ -225,7 +230,9 @@ class SecretsFile:
             return _MissingChanges()
         theirs = self.at(commit)
         # The checkout does not lack a value that the working tree has, or one that `head` has and a user has edited.
-        differing_keys = theirs.changed_keys(self.current) & theirs.changed_keys(self.at(head))
+        differing_from_current = theirs.changed_keys(self.current)
+        differing_from_head = theirs.changed_keys(self.at(head))
+        differing_keys = differing_from_current & differing_from_head
         if not differing_keys:
             return _MissingChanges()
         # A different value can also be an older one, as in a rollback. The merge base shows which side has changed it.
@@ -245,17 +252,17 @@ class SecretsFile:
         return parse_sops_file(workspace.objects.read(entry.oid), self._name_at(commit))
 
     def _path_at(self, commit: str) -> str | None:
-        return self._path(self._workspace.folder_at(commit), self._name_at(commit))
+        return self._repository_path(self._workspace.folder_at(commit), self._name_at(commit))
 
     def _name_at(self, commit: str) -> str:
         with suppress(NylError):  # The commit's nyl.toml may be missing or invalid.
-            return self._name(self._workspace.config_at(commit).secrets) or self.name
+            return self._configured_name(self._workspace.config_at(commit).secrets) or self.name
         return self.name
 
-    def _name(self, config: SecretsConfig) -> str:
+    def _configured_name(self, config: SecretsConfig) -> str:
         return config.of(secrets_name(self._workspace, self._environment)).file or ""
 
-    def _path(self, folder: str, name: str) -> str | None:
+    def _repository_path(self, folder: str, name: str) -> str | None:
         """Return the path of a file or a link's target from the repository's root, or None if it is outside."""
         root = self._workspace.root.resolve()
         path = Path(os.path.realpath(root / folder / name))

@@ -162,8 +162,8 @@ class _Removal(TeardownRun):
         assert self._lifecycle.preview is not None
         if not self._request.allow_incomplete:
             self._lifecycle.preview.complete_removal = self._continuation
-        if source_option := self._recorded.source_commit:
-            corrections = corrections_at(self._invocation, self._ledger, commit=source_option)
+        if source_option_commit := self._recorded.source_commit:
+            corrections = corrections_at(self._invocation, self._ledger, commit=source_option_commit)
             self._corrected_by_source = corrections.documents
             self._lifecycle.preview.corrected = corrections.documents
             self._warnings += corrections.warnings
@@ -177,17 +177,19 @@ class _Removal(TeardownRun):
         ledger = self._ledger
         claims = self._lifecycle.claims
         for name in self._units & ledger.recorded.keys():
-            ledger.desired[name] = self._with_request(ledger, name)
+            ledger.desired[name] = self._marked_for_removal(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
         self._report_doubtful_units()
         teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
-        refused = [name for name, request in claims.requests.items() if request.error and self._may_release(name)]
+        refused = [
+            name for name, request in claims.requests.items() if request.error and self._passes_to_second_run(name)
+        ]
         releasable = frozenset(name for name in refused if claims.can_release(name))
         self.refusals = _Refusals(frozenset(refused), releasable)
 
-    def _may_release(self, name: str) -> bool:
+    def _passes_to_second_run(self, name: str) -> bool:
         """Return False if a refused unit must stay in the state, instead of being passed to the second run.
 
         Suppose that --source gives a Command its first claim, `db/pr-7`. That is refused if dev renders it too, but the
@@ -197,7 +199,7 @@ class _Removal(TeardownRun):
             return True
         return not adds_own_claim(self._corrected_by_source[name], self._ledger.recorded[name])
 
-    def _with_request(self, ledger: Ledger, name: str) -> DesiredUnit:
+    def _marked_for_removal(self, ledger: Ledger, name: str) -> DesiredUnit:
         observed = ledger.observed_of(name)
         document = document_to_remove(ledger.recorded[name], observed, was_refused=name in self.refusals.units)
         main_document = self._corrected_by_source.get(name, document)

@@ -96,7 +96,7 @@ _CLUSTER: Mapping[str, str] = {
 }
 DELETE_HOOKS = {"argocd.argoproj.io/hook": {"PreDelete", "PostDelete"}, "helm.sh/hook": {"pre-delete", "post-delete"}}
 """The events of the hooks that run when an Application is deleted, by annotation."""
-_FIRST = ("apiVersion", "kind", "metadata")
+_LEADING_FIELDS = ("apiVersion", "kind", "metadata")
 
 
 @dataclass(frozen=True, order=True)
@@ -206,7 +206,7 @@ def _line(text: str) -> str:
 
 
 def _ordered(value: Mapping[str, Any]) -> dict[str, Any]:
-    return {**{key: value[key] for key in _FIRST if key in value}, **value}
+    return {**{key: value[key] for key in _LEADING_FIELDS if key in value}, **value}
 
 
 def _table() -> dict[KindName, KindScope]:
