@@ -1,4 +1,10 @@
-"""Read objects and trees through a persistent `git cat-file` process."""
+"""Read objects and trees through a persistent `git cat-file --batch` process.
+
+Each request is a line with an object's ID or name, such as `HEAD:nyl.toml`. The response has one of two forms:
+
+    <object ID> <type> <size> LF <content> LF
+    <request> missing LF
+"""
 
 import hashlib
 import threading
@@ -17,6 +23,7 @@ from nyl.git.trees import TreeListing, is_pointer, list_tree
 _CHUNK_BYTES = 1 << 20
 _BLOB_PREFIX_BYTES = 1 << 12
 _LFS_POINTER_LIMIT_BYTES = 1024
+"""A Git LFS pointer file is always smaller than this."""
 _T = TypeVar("_T")
 
 
@@ -63,9 +70,10 @@ class ObjectReader:
         return self.resolve(oid, "") is not None
 
     def resolve(self, revision: str, peel: str = "^{commit}") -> str | None:
-        """Resolve a revision to an object ID, or None, using the persistent process."""
+        """Resolve a revision to an object ID, or None. `peel` is appended to it, and "" accepts any type of object."""
         if not revision or revision.startswith("-") or any(ord(character) < 32 for character in revision):
             return None
+        # If a shallow partial clone lacks the commit, looking it up would make Git fetch all of its ancestors.
         if peel == "^{commit}" and self._repository.would_fetch_history(revision):
             return None
         with self._lock:
@@ -89,6 +97,7 @@ class ObjectReader:
         wanted = list(dict.fromkeys(oids))
         if not wanted:
             return {}
+        # A partial clone fetches each missing object separately as it is read. Fetch several in one request instead.
         if len(wanted) > 1:
             fetch_promised(self._repository, wanted)
         with self._lock:
@@ -130,6 +139,8 @@ class _ProcessEnded(Exception):
 def _pipelined(
     stdin: BinaryIO, stdout: BinaryIO, oids: Sequence[str], consume: Callable[[BinaryIO, int], _T]
 ) -> dict[str, _T]:
+    """Request all objects at once. `consume(stdout, size)` must read each one's content, and returns its result."""
+    # Git stops reading requests while its output pipe is full, so another thread sends them while this one reads.
     sender = threading.Thread(target=_send_requests, args=(stdin, oids), daemon=True)
     if len(oids) > 1:
         sender.start()
@@ -143,7 +154,7 @@ def _pipelined(
             missing = missing or oid
             continue
         objects[oid] = consume(stdout, size)
-        stdout.read(1)
+        stdout.read(1)  # the newline after the content
     if len(oids) > 1:
         sender.join()
     if missing is not None:
@@ -160,6 +171,7 @@ def _send_requests(stdin: BinaryIO, oids: Sequence[str]) -> None:
 
 
 def _read_object_line(stdout: BinaryIO) -> tuple[str, int | None]:
+    """Read the first line of a response. Return the object's ID and size, or `("", None)` if there is no object."""
     line = stdout.readline()
     if not line:
         raise _ProcessEnded
@@ -174,6 +186,7 @@ def _identify(stdin: BinaryIO, stdout: BinaryIO, name: str) -> str | None:
     oid, size = _read_object_line(stdout)
     if size is None:
         return None
+    # Discard the content and its newline, so that the next response can be read.
     for _ in _chunks(stdout, size):
         pass
     stdout.read(1)

@@ -1,7 +1,7 @@
 """Read a repository's environments and branch rules with GET requests.
 
 A setting that GitHub does not show to the token is returned as `Unread`, to tell it from an absent one.
-Permissions apply to the whole repository, so its message names no branch and is reported once.
+A missing permission affects every branch. The message therefore names no branch, so that it can be reported once.
 """
 
 from collections.abc import Callable
@@ -159,6 +159,7 @@ def _classic_rules(protection: dict[str, Any]) -> list[BranchRule]:
     checks = tuple((protection.get("required_status_checks") or {}).get("contexts", ()))
     pushers = protection.get("restrictions") or {}
     applies = {
+        # A list of allowed pushers does not count if it includes GitHub Actions, because workflows can then push.
         "restrictions": bool(pushers) and all(app.get("slug") != "github-actions" for app in pushers.get("apps", ())),
         "pull_request": "required_pull_request_reviews" in protection,
         "required_signatures": enabled("required_signatures"),

@@ -1,4 +1,17 @@
-"""Word the question that a terminal asks before a loss: the stopped plans, and then what each environment loses."""
+"""Build the text that a person at a terminal sees before confirming a change that can lose data or undo a rollback.
+
+Suppose that the plan of `database` replaces a resource. The reconcile stops that unit before it applies the plan. It
+prints the plan (`stopped_plans`), then the losses (`reconcile_losses`) and the question (`reconcile_prompt`):
+
+    These changes can lose data in prod:
+      database: replace aws_db_instance.main
+
+    Apply these changes? [y/N]
+
+After the answer "no", it prints `declined_results`. `nyl teardown` uses only `teardown_losses`.
+
+A report has a *section* for each environment, and a section has a *row* for each unit.
+"""
 
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,6 +34,7 @@ def stopped_plans(question: Question, report: Report) -> Iterator[str]:
     """Lay out the plans that a reconcile asks about, as `nyl plan` does."""
     sections = []
     for section in report.environments:
+        # These rows report that their units were stopped. Show them as planned executions instead.
         rows = (replace(row, verdict=Action.EXECUTE, detail="", policies=()) for row in question.rows_of(section))
         if planned := tuple(rows):
             sections.append(replace(section, units=planned))
@@ -28,7 +42,7 @@ def stopped_plans(question: Question, report: Report) -> Iterator[str]:
 
 
 def declined_results(question: Question, report: Report) -> Iterator[str]:
-    """Lay out a reconcile's results without the plans and the paused environments that its question has shown."""
+    """Lay out the results after the answer "no". Omit the plans and paused environments that were already shown."""
     sections = []
     for section in report.environments:
         asked = question.rows_of(section)
@@ -98,6 +112,7 @@ def _keeping_advice(rows: Iterable[UnitReport]) -> str:
 
 
 def _rollback_warning(section: EnvironmentReport, facts: Facts | None, request: ReconcileRequest) -> str:
+    """Describe the rollback that paused an environment, and the commit that this run would deploy over it."""
     pause = section.pause
     commit = section.source
     assert pause is not None

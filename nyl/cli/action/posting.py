@@ -1,5 +1,7 @@
 """Post a step's comment on its pull requests.
 
+`write_comments` posts the report of a step, such as a plan. It calls `post_comment`, which can post any text.
+
 A step comments unless one of these applies:
 
 * The report is not worth one: the run was superseded, or its plan equals the reviewed one. See `StepReport.comments`.
@@ -46,7 +48,10 @@ def write_comments(inputs: ActionInputs, step: StepReport, process: Surroundings
 
 
 def post_comment(inputs: ActionInputs, compose: _Compose, around: Surroundings, create: bool) -> None:
-    """Comment if the inputs and the event call for it. Without `create`, only update an earlier comment."""
+    """Comment if the inputs and the event call for it. Without `create`, only update an earlier comment.
+
+    `around` is the current process, whose environment variables describe the event.
+    """
     context = None
     try:
         context = ActionsContext.from_environ(around.environ)
@@ -58,12 +63,17 @@ def post_comment(inputs: ActionInputs, compose: _Compose, around: Surroundings, 
 
 def _reports_manual_run(inputs: ActionInputs, context: ActionsContext) -> bool:
     """Return whether a step of a manual deployment, such as `nyl-approve`, comments like that of a push."""
+    # A plan step counts too if it names the workflow that approves waiting units (`approve-workflow`).
     is_deployment = inputs.operation in (Operation.RECONCILE, Operation.WAIT) or bool(inputs.approve_workflow)
     return is_deployment and context.event == WORKFLOW_DISPATCH and inputs.comment is CommentMode.ALWAYS
 
 
 def wants_comment(mode: CommentMode, context: ActionsContext) -> bool:
-    """Return whether to comment. Merge queue runs have no pull request to comment on."""
+    """Return whether the mode comments on this event.
+
+    Every mode but `never` comments on a pull request's event. Only `always` also comments on the pull requests of a
+    push. Merge queue runs have no pull request to comment on.
+    """
     if mode is CommentMode.NEVER or context.event == MERGE_GROUP:
         return False
     return context.pull_request is not None or (mode is CommentMode.ALWAYS and context.event == PUSH)
@@ -100,7 +110,7 @@ def report_comment_failure(mode: CommentMode, error: Exception, context: Actions
     is_fork = bool(context and context.pull_request and context.pull_request.is_fork)
     if mode is CommentMode.ALWAYS:
         severity = "error"
-    elif is_fork:
+    elif is_fork:  # GitHub gives a fork's workflow a read-only token, so this failure is expected.
         severity = "notice"
     else:
         severity = "warning"

@@ -9,6 +9,8 @@ execution requires approval. `exec_unit_tool` has three steps:
 3. If the tool did not start, or left its state unchanged, withdraw the repair in a second transition commit.
 
 The repair is recorded first, so that it remains even if the command is killed.
+
+The driver interface calls the tool's command *native*, as in `NativeCommand` and `run_native`.
 """
 
 from collections.abc import Callable, Sequence

@@ -91,7 +91,7 @@ class PendingRotation(Struct, frozen=True):
         return fix
 
     def _with_earlier_steps(self, fix: Sentence, failures: Mapping[str, Condition]) -> Sentence:
-        """Put the steps that must come first in front of the commands, in this order: resume, merge, import."""
+        """Prepend the steps that must come first. The last one added is read first: resume, merge, import, commands."""
         # If the backend rejected a failed unit's Terraform state, its new resources need a `terraform import`.
         if rejected := with_rejected_state(failures):
             fix = Sentence(f"first {import_step(rejected)}; then ", fix)

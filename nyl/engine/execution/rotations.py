@@ -9,8 +9,13 @@ With `secrets.redeploy` in nyl.toml, `db` and `web` then run again. If `db` cann
 is an *obstacle*. `web` does not run either, because it would receive a password that `db` never sets. A warning lists
 the units that keep an old value, with the --reapply command that updates them.
 
-That command must deploy the secret and no other change. After a rollback, or a hotfix of a promoted environment with
---source, it therefore names the deployed commit, the *kept commit*.
+Three special cases affect the comparison or the warning:
+
+* *Kept commit*: `prod` was rolled back, or is promoted and has a hotfix from --source. The --reapply command then names
+  the deployed commit, because it must deploy the secret and no other change.
+* *Commit under review*: The plan of a pull request compares the receipts with the file of that pull request.
+* *Assumed version*: The receipts of earlier nyl releases have no versions. Those of the file in the unit's source
+  commit are used instead.
 
 A run uses `check_file` to reject an outdated file, `redeployed_keys` to decide on a unit, `with_versions` to complete a
 receipt, and `warnings` for its report. `nyl plan` and `nyl status` use `plan_warnings`. None of these methods depends
@@ -58,7 +63,6 @@ class Rotations:
         self._prepared = prepared
         self._state = snapshot
         self._commit_under_review = _find_commit_under_review(invocation, prepared)
-        """Set for the plan of a pull request or another proposed commit, whose file replaces the checkout's."""
         self._file = SecretsFile(self._workspace, prepared.name, self._commit_under_review)
         self._keys_by_unit = {name: keys for name, unit in prepared.units.items() if (keys := unit.requested_secrets)}
         # Read the file now, so that no read or fetch is needed between a unit's execution and its receipt.
@@ -70,7 +74,7 @@ class Rotations:
 
     def check_file(self) -> list[Diagnostic]:
         """Raise NYL-SECRET-OUTDATED if the checkout would deploy replaced secrets. Return the warnings about it."""
-        # A leaving unit needs its secrets for the teardown.
+        # Include the keys in the state, because a removed unit needs its secrets for the teardown.
         keys = recorded_keys(self._state, self._state.desired).union(*self._keys_by_unit.values())
         if self._commit_under_review or not keys:
             return []
@@ -109,7 +113,8 @@ class Rotations:
     def with_versions(self, unit: str, receipt: Receipt) -> Receipt:
         """Add the versions of a unit's secrets to its new receipt.
 
-        The receipt also lists the rotations that other units have yet to receive, so that `_was_reported` finds them.
+        Suppose that `web` runs while `db` keeps the old password, which the run warns about. The receipt of `web` then
+        lists that rotation in `reported_rotations`, from which `_was_reported` later knows about the warning.
         """
         current = self._current_file
         old_in_other_units = {each.key for each in self._old_at_start if each.unit != unit}
@@ -153,7 +158,8 @@ class Rotations:
         kept = kept_version(self._prepared.environment, self._state.override)
         if kept is None or not kept.is_complete:
             return False
-        # Any other plan or run replaces the kept commit with its own source commit.
+        # `nyl status` and a pull request's plan leave the kept commit in place. An ordinary plan or run replaces it
+        # with its own source commit.
         return is_status or self._commit_under_review is not None
 
     def _reapply_warnings(self, secrets: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
@@ -199,7 +205,7 @@ class Rotations:
         * IGNORES: It needs the secret only while it runs.
         * HELD: It has a hold.
         * UNSAFE: It may have stored the old value, but is not safe to repeat.
-        * UNKNOWN: It could run, but may already have received the new value.
+        * UNKNOWN: It could run, but its old version is only assumed, so it may already have the new value.
         """
         # A driver's own secret, such as a registry's password, is rarely part of the unit's result.
         if _is_driver_secret(unit, key):
@@ -233,7 +239,10 @@ class Rotations:
 
     @cached_property
     def _unmerged_keys(self) -> set[str]:
-        """The keys whose value in the file is not the newest one of the source commit or the default branch."""
+        """The keys whose value in the file is not the newest one of the source commit or the default branch.
+
+        For example, the checkout is a feature branch with a new password, while the environment deploys `main`.
+        """
         keys = set[str]().union(*self._keys_by_unit.values())
         return keys - self._file.merged_keys(self._prepared.source, keys)
 
@@ -323,7 +332,11 @@ def _find_commit_under_review(invocation: Invocation, prepared: PreparedEnvironm
 
 
 def _needs_reapply_at_kept_commit(unit: CheckedUnit, resolution: Resolution, ledger: Ledger) -> bool:
-    """Like `_needs_reapply`, but at a kept commit, where even a unit that differs from the source needs --reapply."""
+    """Return whether to advise --reapply for a unit that stays at a kept commit.
+
+    `resolution` compares the unit with the source commit, which is not being deployed. Even a unit that is ready will
+    therefore not run by itself, and needs the advice.
+    """
     recorded = ledger.snapshot.desired.get(unit.name)
     if recorded is None or recorded.hold is not None or recorded.lifecycle is not LifecycleState.ACTIVE:
         return False

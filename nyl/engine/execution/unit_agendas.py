@@ -1,9 +1,15 @@
 """The agendas that execute ready units and inspect uncertain ones.
 
-An *agenda* supplies the scheduler with work. The scheduler calls `ready` for the units that may start, `begin` for each
-one's start record, `checkpoint` for its result, `advance` for the units that this unblocks, and `renew` once no unit is
-running. Both agendas leave each unit's status to the `Resolver`. Its *ledger* is the state with this run's results on
-top, and has two documents per unit: the *desired* one with its spec, and the *observed* one with its receipt.
+An *agenda* supplies the scheduler with work. The scheduler calls its methods in this order:
+
+* `ready` lists the units that may start.
+* `begin` returns a unit's start record, and the function that does the work.
+* `checkpoint` converts that function's outcome to the unit's result.
+* `advance` finds the units that this result unblocks.
+* `renew` updates the statuses once no unit is running.
+
+Both agendas leave each unit's status to the `Resolver`. Its *ledger* is the state with this run's results on top, and
+has two documents per unit: the *desired* one with its spec, and the *observed* one with its receipt.
 
 Suppose that a run was killed while it executed `db`, on which `app` depends. The recovery policy of `db` then decides
 what follows. With `converge`, `db` is safe to run again. With `inspect`:
@@ -152,13 +158,12 @@ class Executions(Struct, frozen=True):
         document = self._start_record(unit, resolution, recorded, observed)
         document, probe_failure = self._reserve_claims(document, recorded, observed)
         if self.is_preview and not self._is_refused(name):
-            # A script's record gets a copy of itself, so that the preview can tear it down even if it does not succeed.
+            # List this version of a script among its attempts, so that the preview can tear it down even if it fails.
             document = with_teardown_copy(document, observed)
         decision = resolution.decision
-        # `limit` is what the plan may change, for example with --plan.
+        # The driver's plan is checked against this permission. With --plan, for example, `limit` has what was reviewed.
         permission = allowed_change(approval=decision.approval, limit=decision.limit)
-        # With `drifted`, the driver also reverts manual changes. `restores` is set after drift, and by --reapply.
-        reverts_manual_changes = decision.restores
+        reverts_manual_changes = decision.restores  # after drift, or with --reapply
         receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
         changed = changes_of(unit, resolution, self.ledger)
 
@@ -179,7 +184,7 @@ class Executions(Struct, frozen=True):
     ) -> DesiredUnit:
         """Return the unit's desired document, with the facts that later runs need even if this run is killed."""
         document = desired_document(self.facts, unit, resolution, recorded)
-        # Add the positions of GitHub secrets in the spec, for the jobs that do not know those secrets.
+        # Mark where the spec's values contain GitHub secrets, so that a job without those secrets can still mask them.
         document = with_secret_ranges(self.facts, document)
         # Add the last success and the attempts since, because the resources of each may exist.
         document = start_record(document, recorded, observed)
@@ -216,7 +221,11 @@ class Executions(Struct, frozen=True):
         return request is not None and request.error is not None
 
     def checkpoint(self, ended: Ended) -> Checkpoint:
-        """Return an execution's result with its claims. If it failed before any effect, also undo its start record."""
+        """Return an execution's result with its claims.
+
+        If the unit failed before any effect, this also changes the ledger: it replaces the start record with a document
+        that does not count this attempt.
+        """
         name = ended.unit
         result = self._receipt_or_condition(ended)
         request = self._claim_request(name)
@@ -362,7 +371,10 @@ class Inspections(Struct):
 
 
 def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
-    """Forget the inspections that did not make their unit current, so that it can run or be reported by its status."""
+    """Forget each inspection that did not make its unit current, so that the unit can run or be reported by its status.
+
+    That includes an inspection with a definite result, such as that the execution had no effect.
+    """
     for name, ended in list(outcome.ended.items()):
         if not ended.started.decision.inspecting:
             continue
@@ -391,8 +403,7 @@ def _with_claims(observed: ObservedUnit, request: Request, outcome: AnyOutcome) 
     observed = request.with_owner(observed)
     if _failed_before_effects(outcome):
         return observed
-    # `confirmed` means that the driver has reported its resources at run time, and `wanted` then lists them. A unit
-    # that fails after that point may have created resources, so it keeps the claims.
+    # A unit that fails after its driver has reported its resources may have created them, so it keeps the claims too.
     driver_reported_resources = request.confirmed
     if driver_reported_resources or isinstance(outcome, Succeeded):
         return replace(observed, claims=request.wanted)

@@ -236,6 +236,8 @@ def _policies_at(workspace: Workspace, commit: str, origin: str) -> dict[str, Po
     try:
         project = workspace.project_at(commit)
     except NylError as error:
+        # Some files are invalid. Fail if the text of one seems to declare a policy, which would otherwise be skipped.
+        # If none does, continue with the valid resources.
         errors_by_file = {each.location.file: each for each in error.diagnostics if each.location}
         invalid_files = sorted(file for file in errors_by_file if file in workspace.listing(commit))
         for file, text in workspace.tree_at(commit).read_many(invalid_files).items():

@@ -4,12 +4,16 @@ Suppose that `prod` has `source: {revision: stable}`. `decide_source` fetches th
 of the environment's "protected refs" contains it, which keeps unreviewed code out. Those are `spec.protectedRefs`, or
 else the default branch. See docs/concepts/how-nyl-works.md. A run calls:
 
-1. `watch_sources`, so that one fetch brings the refs of all selected environments.
+1. `watch_sources`. To *watch* a ref is to add it to the next fetch, so that one fetch serves all environments.
 2. `decide_source` or `promoted_source`, which may accept a commit by the refs that the clone already has.
 3. `UnitSources`, for the spec fields that name a path or another revision, such as a Terraform unit's `source`.
 4. `confirm_reachable`, after it has read the state. This repeats the check of step 2 with the fetched refs.
 
-`uncommitted_notice` warns a run from HEAD about uncommitted changes that would affect it.
+Other functions are separate from these steps:
+
+* `newer_tips` finds the commits that were pushed to the source commit's branch after it.
+* `uncommitted_notice` warns a run from HEAD about uncommitted changes that would affect it. With --worktree, a run
+  deploys those changes as a temporary commit, the *snapshot*. See `check_snapshot_source` and `snapshot_notice`.
 """
 
 import shlex
@@ -57,7 +61,10 @@ class Source(Struct, frozen=True):
     promotion: PromotionRecord | None = None
     """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
-    """The pull request or push that the command was asked to plan, if this is its commit. Implies `is_proposal`."""
+    """The pull request or push that the command was asked to plan, if this is its commit.
+
+    A pull request's commit has both this field and `is_proposal`. The commit of its base branch has only `is_proposal`.
+    """
 
     @property
     def revision(self) -> str:
@@ -110,12 +117,12 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
     else:
         source = Source(head_commit(workspace))
         if needs_protected_ref:
-            # A reconcile compares HEAD with the deployed commit, which is usually among the last few.
+            # Fetch the last few commits too. A reconcile compares HEAD with the deployed commit, usually one of them.
             workspace.watched_refs.include_recent_history()
     if needs_protected_ref:
         _require_reachable(remote, environment, source.commit, revisions=[])
         if any("*" in pattern for pattern in environment.protected_refs or ()):
-            # Refs without a glob are already watched.
+            # A glob such as `release/*` cannot be watched, so watch the matching refs that probably have the commit.
             remote.watch(_likeliest_refs(remote, environment, source.commit))
     return source
 
@@ -123,7 +130,8 @@ def decide_source(workspace: Workspace, environment: Environment, override: str 
 def as_squashed(workspace: Workspace, source: Source) -> str:
     """Return a proposal as a single commit on top of its base. Any other source commit is returned unchanged.
 
-    A squash merge drops the branch's intermediate commits, so a plan must not rely on a Retain that only they declare.
+    Suppose that one commit of a branch gives a unit `deletionPolicy: Retain`, and the next removes the unit. A squash
+    merge loses that setting, so the plan must not rely on it.
     """
     proposal = source.proposal
     if proposal is None:
@@ -147,7 +155,7 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
         revision = environment.source.revision
         remote.watch(() if environment.allow_unprotected_source else _protected_patterns(remote, environment))
         if revision is not None:
-            # The rollback check reads `spec.source` from the default branch.
+            # `check_source` reads the default branch, to stop an old job if `spec.source` has changed there since.
             remote.watch([remote.default_pattern], revision)
 
 
@@ -360,7 +368,8 @@ def uncommitted_notice(
 def _require_reachable(remote: SourceRemote, environment: Environment, commit: str, revisions: Sequence[str]) -> None:
     """Raise NYL-SOURCE-UNREACHABLE unless a protected ref or one of `revisions` contains the commit.
 
-    If the clone's cached refs contain the commit, it is accepted provisionally, until `confirm_reachable` runs.
+    `presumed_tips` are the clone's cached refs, which need no fetch. If they contain the commit, it is accepted for
+    now, and `confirm_reachable` later checks it against the `fetched_tips`.
     """
     patterns = _allowed_patterns(remote, environment, revisions)
     if is_ancestor(remote.repository, commit, remote.presumed_tips(patterns)):
@@ -463,17 +472,20 @@ def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str)
 def _tip_groups(
     remote: SourceRemote, environment: Environment, commit: str, as_of: str | None
 ) -> Iterator[list[tuple[str, str]]]:
-    """Yield the (ref, tip) pairs for the cases of `newer_tips`. A group is fetched only when the caller needs it."""
+    """Yield groups of (ref, tip) pairs for the four cases of `newer_tips`. Each is fetched only when it is needed."""
 
     def read(refs: Sequence[str]) -> list[tuple[str, str]]:
         if len(refs) > 1:
             remote.current_tips(*refs, as_of=as_of)  # one fetch for all
         return [(ref, tip) for ref in refs for tip in remote.current_tips(ref, as_of=as_of)]
 
+    # Case 1.
     if (revision := environment.source.revision) is not None:
         yield [(revision, tip) for tip in remote.revision_tips(revision, as_of)[:1]]
         return
+    # Case 2, or case 3 for the refs that an earlier search has found.
     yield read(_likeliest_refs(remote, environment, commit))
+    # Cases 3 and 4, for all protected refs. `newer_tips` prefers those that point to the commit.
     patterns = _protected_patterns(remote, environment)
     tips = read([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):
@@ -512,7 +524,7 @@ def _needs_commit(unit: RenderedUnit) -> NylError:
 
 
 def _check_unit_pin(environment: Environment, remote: SourceRemote, commit: str, revision: str) -> None:
-    """Check that a unit's pinned commit is reachable from its revision. Raises NYL-SOURCE-UNREACHABLE.
+    """Raise NYL-SOURCE-UNREACHABLE unless a source field's `revision` contains its pinned `commit`.
 
     In the project's repository, a protected ref also suffices.
     """

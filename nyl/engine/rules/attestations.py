@@ -13,7 +13,9 @@ A unit's driver reports its results, except for the *external* ones, which `nyl 
 The module has four parts:
 
 1. `UnitAttestations` and `merge_results` compute the documents to store.
-2. `unit_attestation_reports` and `environment_attestation_reports` turn stored documents into statuses.
+2. `unit_attestation_reports` and `environment_attestation_reports` turn stored documents into statuses. The first
+   builds on `attestation_reports` (a result, or pending), `document_reports` (adds the dependency that outdated a
+   pass) and `declared_statuses` (takes the names from the unit's spec).
 3. `retest_step` and its neighbours word the advice for a failed or pending attestation.
 4. `settle` and `needs_write` maintain the environment's record, which promotions read.
 """
@@ -52,7 +54,7 @@ _STORED_RANK = -1
 
 
 class Dependencies(Struct, frozen=True):
-    """A unit's dependencies, and whether it declares attestations (`attests`)."""
+    """What `UnitAttestations` needs to know about a unit's declaration."""
 
     units: Collection[str] = ()
     """Its direct dependencies in the same environment."""
@@ -62,6 +64,7 @@ class Dependencies(Struct, frozen=True):
     This includes the units that `net` depends on in `infra`.
     """
     attests: bool = False
+    """Whether the unit declares any attestation."""
 
 
 class UnitAttestations(Struct, frozen=True):
@@ -119,8 +122,8 @@ class UnitAttestations(Struct, frozen=True):
         """Return the first document for a receipt, or None if the unit needs no document."""
         if not self.declared.get(unit, Dependencies()).attests:
             return None
-        # Even without a result, a document remembers the other environments' runs so far. They must not outdate a
-        # pass that `nyl attest` adds later.
+        # Suppose that `infra/net` has run, and `nyl attest` later adds a pass. That run came before the pass, so it
+        # must not outdate it. A document without results records the run as already known.
         foreign_runs = self._foreign_runs(unit)
         if foreign_runs or self.rechecked.get(unit):
             return Attestations(subject, results={}, foreign_runs=foreign_runs)
@@ -182,7 +185,8 @@ class UnitAttestations(Struct, frozen=True):
         unit_receipt = receipt_subject(self._observed(unit))
         dependency_receipt = receipt_subject(self._observed(dependency))
         if unit_receipt and dependency_receipt and self._may_be_from_recovery(unit, unit_receipt):
-            # Later runs may have been recorded before the adoption, so only the run IDs give the order.
+            # `nyl recover --accept` can record an old receipt after newer ones, so its rank would be too high. Compare
+            # the run IDs instead, which sort by time.
             return str(dependency_receipt.run) > str(unit_receipt.run)
         return self._rank(dependency) > self._rank(unit)
 
@@ -349,7 +353,11 @@ def retest_step(environment: str, unit: str | None, report: AttestationReport) -
 
 
 def preview_retest(preview: str, status: AttestationStatus) -> str:
-    """Return how a preview gets a new result of a driver's test. Rerunning its job does not repeat the test."""
+    """Return the advice for a preview whose driver's test is pending or has failed.
+
+    Rerunning the preview's job does not repeat the test. A pending test needs the settings that repeat it
+    automatically, and a failed one needs a corrected version.
+    """
     if status is not AttestationStatus.FAIL:
         return (
             "to repeat the test whenever a dependency runs, give its unit `idempotent: true`, a `rerun: true` "
@@ -402,8 +410,10 @@ def settle(
 def needs_write(stored: EnvironmentRecord | None, record: EnvironmentRecord, *, settles: bool, writes: bool) -> bool:
     """Return whether a reconcile that changes no desired unit must still write the environment's record.
 
-    It must if the new `record` differs from the `stored` one in a field that promotions read. `settles` is whether the
-    run may mark the environment as settled. `writes` is whether the run writes a state commit anyway.
+    It must if the new `record` differs from the `stored` one in a field that promotions read.
+
+    * `settles`: The run is allowed to mark the environment as settled. A run with --local, for example, is not.
+    * `writes`: The run has other changes, so it writes a state commit anyway.
     """
     if stored is None:
         return settles or record.applied_promotion_sequence is not None

@@ -132,7 +132,7 @@ def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
     # Invert the later edit. If that was a revert, `undone` matches the pending edit.
     undone = _Edit.between(before=after, after=before)
     pending = (_Edit.between(lines_in(old), lines_in(new)) for old, new in changes.pending)
-    # The revert may be exact, include other edits, or be partial.
+    # In this order: an exact revert, a revert along with other edits, and a revert of only part of the pending edit.
     if not any(edit == undone or edit.is_part_of(undone) or undone.is_part_of(edit) for edit in pending):
         return False
     source = lines_in(changes.source)
@@ -143,7 +143,8 @@ def _is_reverted(changes: Changes, lines_in: _ReadLines) -> bool:
 def _withdrawn_edits(deployed: list[bytes], source: list[bytes], later: list[bytes]) -> Iterator[_Edit]:
     """Yield the edits that the run would deploy, but that the later commit no longer has.
 
-    In the module's example, `size = 1` -> `size = 2` is in the diff to `source` from both `deployed` and `later`.
+    In the module's example, the diff from `deployed` to `source` changes `size = 1` to `size = 2`, so the run deploys
+    that edit. The diff from `later` back to `source` has the same edit, which shows that `later` lacks it.
     """
     for to_deploy, missing_later in product(_hunks(deployed, source), _hunks(later, source)):
         if to_deploy.may_be_undone_by(missing_later):

@@ -4,8 +4,7 @@ For an Application `web`, the conversion writes a *draft*: a Release that reads 
 belongs to a new or existing *target*, the DeploymentTarget of the Application's cluster. The user later *switches* the
 Application to the manifests that nyl renders. See docs/kubernetes/from-argocd.md.
 
-`discover_applications` does all of this in memory, and `write_applications` then creates the files. A conversion's
-`trial` is the object that test-renders the drafts. It also has all Applications, and knows this repository's URL.
+`discover_applications` does all of this in memory, and `write_applications` then creates the files.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -184,7 +183,10 @@ def _problems_of(outcome: ConversionOutcome) -> Iterator[tuple[_Problem, str, Lo
 
 
 def _project_warnings(conversion: Conversion, request: ApplicationsRequest) -> Iterator[Diagnostic]:
-    """Yield the assumptions and risks that concern the whole conversion."""
+    """Yield the assumptions and risks that concern the whole conversion.
+
+    `conversion.trial` has test-rendered the drafts. It also has all Applications, and knows this repository's URL.
+    """
     if not conversion.files:
         return
     converted = [(item.draft, item.target) for item in conversion.outcomes if item.draft and item.target]
@@ -224,7 +226,8 @@ def _url_warnings(trial: TrialRendering, drafts: Sequence[Draft]) -> Iterator[Di
     for url in {source.url for draft in drafts for source in draft.application.sources}:
         if not trial.is_own(url) or url.startswith("https:"):
             continue
-        # The generated Applications use the URL that is the same in every clone, which turns SSH into HTTPS.
+        # The generated Applications use the URL that is the same in every clone, which turns SSH into HTTPS. An HTTPS
+        # URL keeps its protocol, and gets no warning.
         if shared_url(url) != url:
             message = f"Argo CD reads {url}, but the generated Applications read {shared_url(url)}."
             fix = "allow that URL in Argo CD's credentials and projects, or set the target's `publication.repository`"

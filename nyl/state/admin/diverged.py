@@ -12,8 +12,9 @@ The local commits cannot be pushed, so `engine/commands/local_state.py` takes th
 2. The caller converts those differences to the contents of run refs, and adds the `interrupted` runs.
 3. `write_runs` commits those contents, and `push_runs` pushes them. The next reconcile imports them as dead runs.
 
-The import looks for newer results since the commit that a run read, its `read_observed`. The remote never receives the
-local commits, so a run that read one of them counts as having read `base`.
+To tell which of the remote's results are newer than a run's, the import needs the state commit that the run started
+from, its `read_observed`. Local run 2 started from the commit of local run 1, which the remote never receives. Its
+`read_observed` is therefore set to `base`, so that CI's results count as newer.
 """
 
 from collections.abc import Iterable, Mapping
