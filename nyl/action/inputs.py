@@ -4,8 +4,11 @@ For a step with `command: plan` and `environment: dev`, `action_inputs` parses a
 returns `plan --environment=dev ...`. Inputs arrive in NYL_ACTION_* variables, so that none is interpolated into a
 script. Other functions read the *plan file*, the JSON report of an earlier plan step, and identify the step's comment.
 
-A *command* is a value of the input `command`, although its type is named `Operation`. An *operation*, such as `hold`,
-is a task that a person chooses in the form that starts the `nyl-operate` workflow. The command `operate` runs it.
+Two inputs are easily confused:
+
+* `command`, such as `plan`, is stored in `ActionInputs.operation` and has the type `Operation`.
+* `operation`, such as `hold`, is stored in `ActionInputs.operation_name`. A person chooses it in the form that starts
+  the `nyl-operate` workflow, and the command `operate` runs it.
 """
 
 import json
@@ -92,7 +95,7 @@ class PlannedPause(Struct, frozen=True):
 
 
 class PlannedSection(Struct, frozen=True):
-    """Two fields of an environment in a plan file."""
+    """The deployment and the pause that an environment had when the plan file was made."""
 
     replaces: str | None = None
     """The commit that was deployed when the plan was made. Set only if that deployment or the plan used --source."""
@@ -345,7 +348,7 @@ def command_line(inputs: ActionInputs, files: ReportFiles, author: str | None) -
 
 
 def planned_units(inputs: ActionInputs, *, with_plan_texts: bool = False) -> dict[str, dict[str, Any]]:
-    """Return the plan file's units that have an action, by environment. Raises NYL-ACTION-INPUT.
+    """Return the JSON of the plan file's units that have an action, by environment and name. Raises NYL-ACTION-INPUT.
 
     Plan texts, such as Terraform's output, can be very large, so they are empty unless `with_plan_texts` is set.
     """
@@ -457,11 +460,14 @@ def _choices(choices: type[StrEnum]) -> str:
 def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     """Reject the inputs of other commands instead of silently ignoring them."""
     command = inputs.operation
+    # A plan of an operation takes the same form fields as the operation itself.
     form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
+    # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
         ("allow-teardown-of", inputs.allow_teardown_of, Operation.RECONCILE),
         ("plan-file", inputs.plan_file, Operation.RECONCILE, Operation.OPERATE),
+        # `_check_plan_file` reports `approve-plan` without a plan file.
         ("approve-plan", inputs.approve_plan and inputs.plan_file, Operation.RECONCILE),
         ("fail-on-unplanned", inputs.fail_on_unplanned, Operation.PLAN),
         ("plan-only", inputs.plan_only, Operation.PLAN),

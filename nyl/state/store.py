@@ -57,7 +57,7 @@ class StateParts(Struct, frozen=True):
     """The project that uses the store; None disables the ownership check."""
     fetcher: StateFetcher = field(default_factory=StateFetcher)
     secrets: set[str] = set()
-    """The store adds the values of the GitHub secrets in the documents that it reads, so that reports can mask them."""
+    """Collects the values of the GitHub secrets in the documents that are read, so that reports can mask them."""
     on_snapshot: Callable[[StateSnapshot], None] = lambda _snapshot: None
     """Receives the current state after each read and each transition."""
 
@@ -128,8 +128,9 @@ class StateStore:
     def read_unleased(self) -> StateSnapshot | None:
         """Return the state without fetching, so that a command that has nothing to write can skip the lease.
 
-        Use any fetch since the command last ran a unit, wrote state or waited for a lease. Return None if there is no
-        such fetch, or if it shows a lease or another run's refs. Raises the errors of `read` and `check_project`.
+        This reuses an earlier fetch, which expires when the command runs a unit, writes state or waits for a lease.
+        Return None if there is no valid fetch, or if it shows a lease, a run ref, or holds that were sent to a run (a
+        signals ref). Raises the errors of `read` and `check_project`.
         """
         commits = self._access.fetcher.recent(self._access.remote, self.refs.patterns)
         if commits is None:
@@ -152,9 +153,10 @@ class StateStore:
         return self._access.documents.artifact(observed_commit, unit, name, digest)
 
     def release_broken(self, request: "RunRequest", wait: timedelta | None = None) -> tuple[str, ...]:
-        """Delete a lease after `break_lease`, when there is no state into which its run could be imported.
+        """Delete a broken lease without importing its run, so that a missing, moved or diverged state can be repaired.
 
-        Return the IDs of the runs whose refs remain.
+        Return the IDs of the dead runs, which keep their refs for a later import, or no IDs if the lease was not
+        broken. Raises the errors of `take`.
         """
         from nyl.state.leasing.signals import release_broken
 
@@ -189,10 +191,11 @@ class StateStore:
         return self._access.documents.changed_since(observed_commit, snapshot.observed_commit)
 
     def results_since(self, snapshot: StateSnapshot, observed_commit: str, runs: Iterable[RunRef]) -> frozenset[str]:
-        """Return the units that may have a new result since `observed_commit`, to compare with the results of `runs`.
+        """Return the units that may have a new result since `observed_commit`, and so may conflict with `runs`.
 
-        Renaming `db` to `store` rewrites the observed documents of that unit and its consumers, although none has a new
-        result. Unlike `changed_since`, this omits such a unit if one of `runs` has a start record for its incarnation.
+        Suppose that one of `runs` started `db`, which was then renamed to `store`. A rename rewrites the observed
+        documents of the unit and its consumers, so `changed_since` lists them although they have no new result. This
+        method omits a unit if only renames have changed it and one of `runs` started the same incarnation.
         """
         access = self._access
         changed = self.changed_since(snapshot, observed_commit)
@@ -211,7 +214,7 @@ class StateStore:
         return changed - only_renamed
 
     def initialize(self, founder: "InitRequest") -> StateRecord:
-        """Create the state. Raises NYL-STATE-EXISTS and NYL-PUSH-REFUSED."""
+        """Create the state that the request `founder` describes. Raises NYL-STATE-EXISTS and NYL-PUSH-REFUSED."""
         from nyl.state.init import initialize
 
         self._access.check_movable()

@@ -173,7 +173,10 @@ def _environment_problems(
 def _state_problems(
     reader: SettingsReader, facts: RepositoryFacts, states: Collection[StateLocation], *, uses_deploy_key: bool
 ) -> Iterator[Diagnostic]:
-    """Check that jobs can push to the states' branches, and that rulesets or classic rules protect their history."""
+    """Check that jobs can push to the states' branches, and that rulesets or classic rules protect their history.
+
+    If the jobs push with a deploy key, a ruleset may block pushes, as long as its bypass list includes deploy keys.
+    """
     rules_by_branch: dict[str, list[rules.Rules]] = {}
     rulesets_to_bypass = set[int]()
     for ref in dict.fromkeys(ref for state in states for ref in (state.desired_ref, state.observed_ref)):

@@ -75,8 +75,8 @@ def undeclared_directories(
     for search, unit in unit_by_search.items():
         missing.update(call_driver_hook(unit, what="the undeclared neighbours", ask=partial(search, tree, lacks_unit)))
     if missing:
-        # One unit may deploy `live/dev` in `dev`, and be disabled in `prod`, where its directory is `live/prod`.
-        # `declared` lacks that directory. Finding it is slow, because every spec is rendered in every environment.
+        # `declared` covers a disabled unit only if it is disabled everywhere. It lacks `live/prod` if a unit deploys
+        # `live/dev` in `dev` and is disabled in `prod`. Finding that is slow: every spec is rendered everywhere.
         for directory in _directories_even_if_disabled(workspace, sources, project.units):
             missing.pop(directory, None)
     return missing

@@ -70,9 +70,9 @@ class RenderedEnvironment(Struct, frozen=True):
     source: Source
     project: Project
     rendering: Rendering
-    """The units, whose specs their drivers have *expanded* with settings from the project's other resources."""
+    """The rendered units. Their drivers have *expanded* the specs, by adding settings from other resources."""
     expansions: Mapping[str, Expansion] = {}
-    """The result of that expansion by unit, with the branches that the unit pushes to and its non-fatal errors."""
+    """What each unit's driver reported while expanding, such as the branches that the unit pushes to."""
     source_project: SourceProject | None = None
     """The project as drivers see it, if any driver needs it."""
     unit_sources: UnitSources | None = None
@@ -128,7 +128,7 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
     def can_settle(self) -> bool:
         """Whether a run may record the environment as settled on this commit, which creates a version.
 
-        It does so only if the environment has attestations or a PromotionPath starts at it, and never with --worktree.
+        This requires attestations or a PromotionPath that starts at the environment, and a run without --worktree.
         """
         uses_versions = self.environment.attestations or self.rendered.project.paths_from(self.name)
         is_worktree = self.source.snapshot is not None
@@ -165,10 +165,10 @@ class PreparedEnvironment(Struct, frozen=True, dict=True):
     def has_fingerprint(self, name: str) -> bool:
         """Return whether some of a unit's inputs are known only after its references are resolved.
 
-        Those inputs are its *fingerprint*, such as the output of a command that is added to the execution key.
+        Those inputs are its *fingerprint*, which is added to the execution key. They come from the unit's `fingerprint`
+        command, or from its driver's `complete` hook, which can render a chart, for example.
         """
         has_command = bool(self.contents[name].inputs.fingerprint)
-        # A driver that completes its spec, such as by rendering a chart, returns a fingerprint too.
         return has_command or hasattr(self.units[name].driver, "complete")
 
     def upgrade_warnings(self, units: Iterable[str], snapshot: StateSnapshot) -> Iterator[Diagnostic]:
@@ -255,9 +255,9 @@ def _validated_units(
 class SourceProjects:
     """Provides drivers with the project at a commit, and shares what they open for the rest of the command.
 
-    A `SourceProject` is a set of callbacks, which the private methods implement. They serve the units that *publish*
-    Kubernetes manifests by pushing them to a Git branch. A `Publication` describes such a destination, and a render
-    *session* has the project and the settings for rendering. `author` defaults to the Git identity.
+    A unit that *publishes* Kubernetes manifests renders them in a `RenderSession`, and pushes them to the Git branch
+    that a `Publication` describes. Its driver does both through the callbacks of a `SourceProject`, which
+    `_create_project` connects to the private methods. `author` defaults to the Git identity.
     """
 
     def __init__(self, workspace: Workspace, author: Identity | None = None) -> None:
@@ -272,7 +272,7 @@ class SourceProjects:
 
     def at(self, commit: str, environment: str | None = None) -> SourceProject:
         """Return the project at a commit, which is loaded lazily. It downloads charts with an environment's secrets."""
-        # The scope names the environment whose secrets apply. It is None if all environments share their secrets.
+        # A *scope* is the name of the environment whose secrets apply, or None if all environments share theirs.
         key = (commit, secrets_scope(self._workspace, environment))
         if key not in self._projects:
             self._projects[key] = self._create_project(*key)
@@ -325,7 +325,7 @@ class SourceProjects:
         from nyl.engine.prepare.publications import commit_session
         from nyl.kubernetes.declared.session import RenderOptions
 
-        with self._sessions_lock:  # units in a wave call this concurrently
+        with self._sessions_lock:  # parallel units call this concurrently
             if not self._workspace.project_at(commit).config.helm_repositories:
                 scope = None  # No chart needs a secret, so all environments can share one session.
             if (commit, scope) not in self._sessions:
@@ -343,7 +343,7 @@ class SourceProjects:
         return self._carry_files
 
     def _open_publication(self, publication: "Publication") -> "PublishedFolder":
-        """Read the published manifests again."""
+        """Fetch the published manifests on every call, unlike `_peek_publication`."""
         from nyl.engine.prepare.publications import open_publication
 
         return open_publication(self._workspace, publication, offline=False)

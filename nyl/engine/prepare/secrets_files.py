@@ -41,7 +41,7 @@ _NO_ACTION = "no action is needed, because no unit has received the newer value"
 
 
 class _MissingChanges(Struct, frozen=True):
-    """The changes in a commit's file that the checkout lacks."""
+    """The keys that another commit has changed in the SOPS file, and whose new values the checkout lacks."""
 
     keys: frozenset[str] = frozenset()
     is_checkout_behind: bool = False
@@ -49,7 +49,11 @@ class _MissingChanges(Struct, frozen=True):
 
 
 class SecretsFile:
-    """One environment's SOPS file. `proposed` is a commit under review, which replaces the checkout."""
+    """Reads one environment's SOPS file in the checkout and at other commits, and compares the copies.
+
+    If `proposed`, a commit under review, is given, it takes the place of the checkout. A file's *name* is the one in
+    nyl.toml, relative to the project. Its *path* is relative to the repository's root. Both can differ between commits.
+    """
 
     def __init__(self, workspace: Workspace, environment: str, proposed: str | None = None) -> None:
         self._workspace = workspace
@@ -89,7 +93,7 @@ class SecretsFile:
             return
         commit = source.tip[:12]
         fix = f"run `git merge {commit}` or check out that commit, and try again"
-        # If a branch contains the source commit, advise taking the secrets from that branch instead.
+        # If a branch contains the source commit, advise taking the secrets from there instead. The last match wins.
         for tip in self._ref_by_tip:
             if is_ancestor(self._workspace.repository, source.tip, [tip]):
                 fix = self._update_instruction(tip, may_pull=self._is_own_branch(tip) or self._is_detached_behind(tip))
@@ -97,11 +101,11 @@ class SecretsFile:
 
     def check_deployed(self, observed: Iterable[ObservedUnit], keys: Collection[str]) -> None:
         """Raise NYL-SECRET-OUTDATED if a unit has already run with a newer value of one of these keys."""
-        # A key that was added later has no old value to deploy.
         checkout_ids = self.current.versions(keys)
         for document in observed:
             deployed_ids = document.receipt.secret_versions if document.receipt else {}
             for key, deployed_id in deployed_ids.items():
+                # A key that the checkout lacks has no old value to deploy.
                 if key not in checkout_ids or checkout_ids[key] == deployed_id:
                     continue
                 if tip := self._tip_that_rotated(key, deployed_id):
@@ -229,7 +233,7 @@ class SecretsFile:
         if head is None or head == commit:
             return _MissingChanges()
         theirs = self.at(commit)
-        # The checkout does not lack a value that the working tree has, or one that `head` has and a user has edited.
+        # The commit's value is not missing if `current` has it, or if `head` has it and a user has edited it since.
         differing_from_current = theirs.changed_keys(self.current)
         differing_from_head = theirs.changed_keys(self.at(head))
         differing_keys = differing_from_current & differing_from_head

@@ -3,8 +3,9 @@
 `remove_preview` and `prune_previews` call `_remove` for each preview. It works from the state alone, in these steps:
 
 1. A run (`_Removal`) makes the preview expire, so that the next `prune` continues an interrupted removal.
-2. That run tears down all units. It *refuses* a unit if, for example, dev has claimed its resources since.
-3. After a refusal, a second run releases the units that own no resources, and tries the others again.
+2. That run tears down all units. It checks each unit's claims first, and *refuses* the teardown if, for example, dev
+   has claimed the same resources since.
+3. After a refusal, a second run releases the refused units that own no resources, and tries the others again.
 4. If no unit remains, the refs are deleted.
 
 A Command is torn down with its last successful spec, and also with the specs of its failed executions since then, which
@@ -173,14 +174,14 @@ class _Removal(TeardownRun):
         return replace(super()._conclude(), repeated=self._continuation)
 
     def _teardowns(self) -> Iterator[Agenda]:
-        """Request every unit's deletion, and yield the teardowns. The rest of the method follows their execution."""
+        """Request every unit's deletion, and yield the teardowns. Once they have run, collect the refusals."""
         ledger = self._ledger
         claims = self._lifecycle.claims
         for name in self._units & ledger.recorded.keys():
             ledger.desired[name] = self._marked_for_removal(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
-        self._report_doubtful_units()
+        self._report_doubtful_units()  # the scripts whose resources may be another environment's
         teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
         refused = [
@@ -190,16 +191,18 @@ class _Removal(TeardownRun):
         self.refusals = _Refusals(frozenset(refused), releasable)
 
     def _passes_to_second_run(self, name: str) -> bool:
-        """Return False if a refused unit must stay in the state, instead of being passed to the second run.
+        """Return whether the second run may release or retry a refused unit.
 
-        Suppose that --source gives a Command its first claim, `db/pr-7`. That is refused if dev renders it too, but the
-        name shows that the resource is still the preview's.
+        Suppose that --source gives a Command its first claim, `db/pr-7`, which is refused because dev renders it too.
+        The name shows that the resource is the preview's, so the unit stays in the state, unless --allow-incomplete is
+        given.
         """
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
         return not adds_own_claim(self._corrected_by_source[name], self._ledger.recorded[name])
 
     def _marked_for_removal(self, ledger: Ledger, name: str) -> DesiredUnit:
+        """Mark a unit to be torn down, or to be released if it has no teardown or owns no resources."""
         observed = ledger.observed_of(name)
         document = document_to_remove(ledger.recorded[name], observed, was_refused=name in self.refusals.units)
         main_document = self._corrected_by_source.get(name, document)
@@ -234,7 +237,7 @@ def with_removal_request(document: DesiredUnit, requested: TeardownRequested, *,
 
 
 def _open_states(workspace: Workspace, name: str | None = None) -> States:
-    """Make the workspace tolerate an invalid checkout, such as the last commit of an abandoned pull request.
+    """Open the states even if the checkout is invalid, as the last commit of an abandoned pull request may be.
 
     An invalid `nyl.toml` is replaced with that of the preview `name`. `prune` has no name, and raises the error.
     """
@@ -312,7 +315,8 @@ def _check_empty(store: StateStore, section: EnvironmentReport) -> None:
     assert commit is not None
     documents = store.access.documents.state(desired_commit=commit, observed_commit=commit).desired
     if any(document.unit.uid for document in documents.values()):
-        raise changed_error(section.environment, how="held a unit of")  # "Another command held a unit of preview..."
+        # The message reads "Another command held a unit of preview ...".
+        raise changed_error(section.environment, how="held a unit of")
 
 
 def _delete_refs(states: States, request: TeardownRequest, expected_commit: str | None) -> None:

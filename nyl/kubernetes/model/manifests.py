@@ -95,7 +95,7 @@ _CLUSTER: Mapping[str, str] = {
     "kyverno.io": "ClusterPolicy",
 }
 DELETE_HOOKS = {"argocd.argoproj.io/hook": {"PreDelete", "PostDelete"}, "helm.sh/hook": {"pre-delete", "post-delete"}}
-"""The events of the hooks that run when an Application is deleted, by annotation."""
+"""Hook annotation -> the values that make a hook run when its Argo CD Application is deleted."""
 _LEADING_FIELDS = ("apiVersion", "kind", "metadata")
 
 

@@ -33,7 +33,7 @@ class LeaseState(StrEnum):
     FINISHED = "finished"
     """The run ended without a transition commit, and its locally saved results were pushed later."""
     BROKEN = "broken"
-    """An operator ran `nyl lease break`. The next run imports the holder, and records the break in its transition."""
+    """An operator ran `nyl lease break`. The next run imports the holder's results, and records the break."""
 
 
 class Break(Document, frozen=True):
@@ -64,7 +64,10 @@ class Lease(Document, frozen=True):
     taken_over: tuple[Break, ...] = ()
     """The breaks of the leases that this one replaced, oldest first, until a transition records them."""
     consumed: Mapping[str, str] = {}
-    """On a landed lease: the dead runs that the transition imported, with the commits of their run refs."""
+    """On a landed lease: the dead runs that the transition imported, with the commits of their run refs.
+
+    If the holder dies before it deletes those refs, the next run removes them instead of importing them again.
+    """
     retired: tuple[str, ...] = ()
     """The runs in `consumed` whose run refs become evidence refs. The others are deleted."""
     received: Mapping[str, str] = field(default_factory=dict, name="heard")

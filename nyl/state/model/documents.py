@@ -24,9 +24,9 @@ from nyl.core.clock import Instant
 Data = Mapping[str, Any]
 Digest = Annotated[str, "sha256"]
 SecretRanges = Mapping[str, tuple[tuple[int, int], ...]]
-"""The positions of GitHub secrets in a mapping. A job that has not received the secrets can then still mask them.
+"""The positions of GitHub secrets in stored values, so that a job that lacks the secrets can still mask them.
 
-Each key of that mapping, such as an output's name, has the start and end of each secret in its value's canonical JSON.
+For outputs, `{"url": ((9, 15),)}` means that the canonical JSON of the output `url` has a secret from offset 9 to 15.
 """
 
 if TYPE_CHECKING:
@@ -85,12 +85,13 @@ class TeardownProgress(StrEnum):
 
 
 class TeardownRequested(Document, frozen=True):
-    """An operator's teardown request. `confirm_removed` confirms that the resources it waits for are deleted."""
+    """An operator's teardown request."""
 
     by: str
     at: Instant
     reason: str
     confirm_removed: bool = False
+    """Whether --confirm-removed ends the teardown's wait for its resources to disappear."""
     extra: Data = {}
 
 
@@ -124,7 +125,7 @@ class PendingChange(Document, frozen=True):
 
 
 class Hold(Document, frozen=True):
-    """The author, time and reason of a hold. A resume restores the state `before`."""
+    """The author, time and reason of a hold. Ending the hold returns the unit to the lifecycle state `before`."""
 
     by: str
     at: Instant
@@ -207,14 +208,14 @@ class Producer(Document, frozen=True):
 class Attempts(Document, frozen=True):
     """A summary of a unit's "attempts": its executions since the last receipt, none of which has succeeded.
 
-    Suppose that a Command created bucket A, and an execution that creates bucket B instead fails halfway. Both buckets
-    may exist, so this block keeps the spec with A. `receipt_run` and `receipt_key` identify the receipt that the
-    attempts follow. Once the unit has a newer receipt, the block is outdated.
+    Suppose that a Command created bucket A, and an execution that creates bucket B instead fails halfway. The desired
+    document now names B, but both buckets may exist, so `succeeded` keeps the document that names A.
     """
 
     started: bool = False
     """Whether an attempt may have had effects."""
     receipt_run: str = ""
+    """With `receipt_key`, the receipt that preceded the attempts. A newer receipt makes this block outdated."""
     receipt_key: str = ""
     source_commit: str = ""
     """The source commit of the last attempt that started."""
@@ -320,7 +321,8 @@ class Receipt(Document, frozen=True):
     reported_rotations: Mapping[str, str] = {}
     """Like `secret_versions`, for the rotated secrets that other units had yet to receive when the run started.
 
-    For these rotations, later runs warn about a one-off script only if its old secret affects other units.
+    Such a rotation counts as reported. A one-off script may never run again, so later runs stop warning that it has
+    the old secret, unless that affects other units.
     """
 
     # A unit that reads another unit's Terraform state must run again if an output changes or a resource is replaced
@@ -334,8 +336,9 @@ class Receipt(Document, frozen=True):
     removed_output: bool = False
     """Whether the last change to the outputs removed an output or a key, or followed such a removal in a producer.
 
-    A reader could then apply the fallback of a `try()`, so it needs approval for updates that its reviewed plan lacks.
-    A removed key does not count if a resource was deleted too.
+    If `subnet` is removed, a reader with `try(outputs.subnet, "")` would apply a fallback that no one has reviewed. The
+    reader therefore needs approval for updates that its reviewed plan lacks. A key that was removed together with a
+    resource does not count.
     """
 
     sensitive_reads: tuple[str, ...] = ()
@@ -382,7 +385,7 @@ class Condition(Document, frozen=True):
 
     @property
     def is_from_local_run(self) -> bool:
-        """Whether the import of a --local run left the unit uncertain. The backend's rejection has a category."""
+        """Whether a --local run caused `needs_operator`. The other cause, a rejected state, also sets `category`."""
         return self.needs_operator and self.category is None
 
 
@@ -498,7 +501,10 @@ class SourceOverride(Document, frozen=True):
     pause: Pause | None = None
     extra: Data = {}
     partial: bool | None = None
-    """Whether the run left out changes of that commit, as --unit can. None during a pause, or if 0.7.0 wrote it."""
+    """Whether only some changes of `source_commit` were deployed, as with --unit.
+
+    None during a pause, or if nyl 0.7.0 wrote the record.
+    """
 
 
 class EnvironmentRecord(Document, frozen=True):
@@ -516,7 +522,10 @@ class EnvironmentRecord(Document, frozen=True):
     applied_promotion_sequence: int | None = None
     """The number of the newest promotion that a reconcile has applied, perhaps only in part."""
     undeployed_units: tuple[str, ...] | None = None
-    """The units that have yet to run for that promotion. None without one, or if an earlier nyl release applied it."""
+    """The units that have yet to run for that promotion.
+
+    None if no promotion was applied, or if an earlier nyl release applied it.
+    """
     former_units: tuple[FormerUnit, ...] = ()
     override: SourceOverride | None = None
     """May be outdated if an earlier nyl release wrote since. Read `StateSnapshot.override` instead."""

@@ -48,7 +48,7 @@ OBSERVED_UNIT = Codec("ObservedUnit", ObservedUnit)
 OBSERVATION = Codec("Observation", Observation)
 ATTESTATIONS = Codec("Attestations", Attestations)
 PROMOTION_RECORD = Codec("PromotionRecord", PromotionRecord)
-CHECKPOINT = Codec("ObservedUnit", Checkpoint)
+CHECKPOINT = Codec("ObservedUnit", Checkpoint)  # stored as an ObservedUnit with additional fields
 LEASE = Codec("Lease", Lease)
 RUN = Codec("Run", RunRecord)
 SIGNAL = Codec("Signal", Signal)
@@ -126,12 +126,16 @@ def corrupt(origin: Origin, why: str) -> NylError:
 
 
 def settled(codec: Codec[_T], document: _T, origin: Origin) -> _T:
-    """Return the document that writing and reading it would produce, without going through YAML."""
+    """Return a document as other runs will read it, by encoding and decoding it without going through YAML.
+
+    The name is unrelated to a settled environment.
+    """
     return decode(codec, json.loads(json.dumps(plain(codec, document), default=dict)), origin)
 
 
 def check_environment(origin: Origin, found: object, expected: str) -> None:
     """Raise NYL-STATE-FOREIGN for another environment's state.yaml, and NYL-STATE-CORRUPT for its other files."""
+    # `units/state.yaml` is the document of a unit named `state`.
     is_record = origin.path.rpartition("/")[2] == "state.yaml" and not origin.path.endswith("units/state.yaml")
     if found != expected and is_record:
         raise NylError(
