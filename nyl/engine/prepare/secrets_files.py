@@ -143,9 +143,8 @@ class SecretsFile:
             replaced = sorted(missing.keys.intersection(keys))
             if replaced and missing.is_checkout_behind:
                 branch = self._describe_branch(tip)
-                fix = (
-                    f"to deploy the newer value too, {self._update_instruction(tip, may_pull=self._is_own_branch(tip))}"
-                )
+                instruction = self._update_instruction(tip, may_pull=self._is_own_branch(tip))
+                fix = f"to deploy the newer value too, {instruction}"
                 error = self._outdated_error(branch, f"which has changed {enumerated(replaced)}", fix, _NO_ACTION)
                 return [replace(error.diagnostic, severity=Severity.WARNING)]
         return []
