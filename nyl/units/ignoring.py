@@ -13,8 +13,8 @@ from functools import lru_cache
 _GLOBSTAR = re.compile(r"\*\*/?(\*\*(/|\Z))*")
 """Collapses repeated `**`, which would be slow to match."""
 
-_SPECIAL = re.compile(r"[*?[\\]")
-_ESCAPED = frozenset(".+()|{}$")
+_SPECIAL_IN_PATTERN = re.compile(r"[*?[\\]")
+_SPECIAL_ONLY_IN_REGEX = frozenset(".+()|{}$]^")
 
 
 class IgnoreFileInvalid(Exception):
@@ -26,7 +26,7 @@ class _Rule:
     pattern: str
     matches: re.Pattern[str]
     """Matches a path if the pattern matches that path or one of its parent directories."""
-    excepts: bool
+    is_negated: bool
     """Whether the pattern is negated with `!`."""
 
     def may_match_inside(self, directory: str) -> bool:
@@ -35,7 +35,7 @@ class _Rule:
         has_fixed_depth = "**" not in self.pattern and "[" not in self.pattern
         if has_fixed_depth and self.pattern.count("/") <= directory.count("/"):
             return False
-        literal = _SPECIAL.split(self.pattern)[0]
+        literal = _SPECIAL_IN_PATTERN.split(self.pattern)[0]
         return literal.startswith(f"{directory}/") or directory.startswith(literal)
 
 
@@ -49,15 +49,15 @@ class IgnoreRules:
         """Return whether a slash-separated path, relative to the context directory, is ignored."""
         for rule in reversed(self.rules):
             if rule.matches.match(path):
-                return not rule.excepts
+                return not rule.is_negated
         return False
 
     def prunes(self, directory: str) -> bool:
         """Return whether a directory and all its contents are certain to be ignored, so that it need not be listed."""
         for rule in reversed(self.rules):
             if rule.matches.match(directory):
-                return not rule.excepts
-            if rule.excepts and rule.may_match_inside(directory):
+                return not rule.is_negated
+            if rule.is_negated and rule.may_match_inside(directory):
                 return False
         return False
 
@@ -79,15 +79,15 @@ def _parse_line(line: str) -> Iterable[_Rule]:
     if line.startswith("#"):
         return
     pattern = line.strip()
-    excepts = pattern.startswith("!")
-    if excepts:
+    is_negated = pattern.startswith("!")
+    if is_negated:
         pattern = pattern[1:].strip()
         if not pattern:
             raise ValueError("has a `!` without a pattern")
     if not pattern:
         return
     pattern = _normalize(pattern)
-    yield _Rule(pattern, re.compile(_to_regex(pattern)), excepts)
+    yield _Rule(pattern, re.compile(_to_regex(pattern)), is_negated)
 
 
 def _normalize(pattern: str) -> str:
@@ -120,7 +120,7 @@ def _to_regex(pattern: str) -> str:
                 regex = regex + re.escape(rest[0])
                 rest = rest[1:]
             case _:
-                regex += f"\\{character}" if character in _ESCAPED or character in "]^" else character
+                regex += f"\\{character}" if character in _SPECIAL_ONLY_IN_REGEX else character
     return rf"(?s:{regex})(?:/|\Z)"
 
 

@@ -101,7 +101,7 @@ def _plan_environment(
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
     # A teardown by name proceeds with a warning despite `deletionPolicy: Retain`, and despite declared consumers if
     # the unit will be created again.
-    override_warnings = tuple(request_warnings(ledger, named or frozenset()))
+    forced_teardown_warnings = tuple(request_warnings(ledger, named or frozenset()))
     # `preview` decides whether each teardown could start, and stores the decisions in `lifecycle`. Nothing runs, so
     # `deletions` collects them with an empty outcome.
     teardowns = lifecycle.agenda(ledger, only=named)
@@ -125,7 +125,7 @@ def _plan_environment(
         source=lifecycle.facts.source_commit or None,
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
-        diagnostics=(*without_refused(override_warnings, cannot_start), *wait_warnings, *plans.diagnostics),
+        diagnostics=(*without_refused(forced_teardown_warnings, cannot_start), *wait_warnings, *plans.diagnostics),
         exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, rows)) else (),
         redeploy=redeploy_command(environment, snapshot),
     )

@@ -68,7 +68,7 @@ def deploy_preview(
     preview = PreviewReport(name)
     try:
         check_name(states, name)
-        if existing := _read_state(states, name):
+        if existing := _cached_state(states, name):
             preview = describe_preview(existing)
         section = _deploy(states, request, lookup, template, existing)
     except NylError as error:
@@ -77,7 +77,7 @@ def deploy_preview(
     may_have_changed = name in workspace.worktree.environments and name not in workspace.worktree.declared
     if may_have_changed:
         with suppress(NylError):  # the section reports an unavailable or unreadable state
-            current = _fetch_state(states, name)
+            current = _refetch_state(states, name)
             preview = describe_preview(current) if current else PreviewReport(name)
     diagnostics = with_missing_producers(states, section)
     return Report(ReportKind.RECONCILE, (replace(section, diagnostics=diagnostics, preview=preview),))
@@ -93,15 +93,15 @@ def _deploy(
     workspace = states.workspace
     (name,) = request.selection.names
     commit = head_commit(workspace)
-    template = _template(workspace.project_at(commit), template_name, existing)
-    problems = _problems(workspace, commit, template, name)
+    template = _select_template(workspace.project_at(commit), template_name, existing)
+    problems = _validate_template(workspace, commit, template, name)
     if any(problem.severity is Severity.ERROR for problem in problems):
         return EnvironmentReport(name, diagnostics=problems)
     record = PreviewRecord(template.name, commit, workspace.clock.now() + template.ttl, template.labels, template.spec)
     workspace.use_previews({name: replace(preview_environment(name, record), location=template.location)})
     project = workspace.project_at(commit)  # it now includes the preview
     if existing is None:
-        _create(states, request, record)
+        _create_state(states, request, record)
     else:
         _check_publication_unmoved(existing, project)
 
@@ -120,17 +120,12 @@ def _deploy(
     # 1. Tear down the Commands that give up a claim.
     claim_section = _tear_down_for_lost_claims(states, request, lookup, record, units, existing) if existing else None
     # A section has no run ID if it failed early. Deploying now would make nyl forget the old teardowns.
-    if claim_section is not None and claim_section.run is None and not _was_removed(claim_section):
+    if claim_section is not None and _failed_before_run(claim_section):
         return claim_section
     # 2. Deploy the commit.
-    section = _reconcile(states, request, lookup, record, renew)
+    section = _reconcile_despite_removal(states, request, lookup, record, renew)
     # 3. Finish the work that one run cannot do.
-    if renamed := _renamed_in(states, section, declared):
-        teardown_section = _tear_down_renamed(workspace, _with_approvals_of(request, renamed), lookup, declared)
-        redeployed = reconcile(workspace, _with_approvals_of(request, declared), lookup, renew).environments[0]
-        section = combined(combined(section, teardown_section), redeployed)
-    elif _needs_recreation(section):
-        section = combined(section, reconcile(workspace, request, lookup).environments[0])
+    section = _with_follow_up_runs(states, request, lookup, section, declared, renew)
     if claim_section is not None:
         section = combined(claim_section, section)
 
@@ -138,30 +133,6 @@ def _deploy(
     diagnostics = (each for each in section.diagnostics if each.code is not Code.PLAN_UNITS_LEAVING)
     forgotten = _forgotten_teardown_warnings(existing, units, section) if existing else ()
     return replace(section, diagnostics=(*problems, *diagnostics, *forgotten), leaving=())
-
-
-def _reconcile(
-    states: States, request: ReconcileRequest, lookup: ApproverLookup | None, record: PreviewRecord, renew: LeaseHook
-) -> EnvironmentReport:
-    """Reconcile the preview. If a removal had the lease that this run waited for, create the preview again."""
-    (name,) = request.selection.names
-    (section,) = reconcile(states.workspace, request, lookup, renew).environments
-    if _was_removed(section):
-        _create(states, request, record)
-        (section,) = reconcile(states.workspace, request, lookup, renew).environments
-    if _was_removed(section):
-        raise changed_error(name, how="removed")
-    return section
-
-
-def _needs_recreation(section: EnvironmentReport) -> bool:
-    """Return whether a run without failures has torn down a unit that is still declared.
-
-    That follows a change of kind or an interrupted removal. A run does not recreate such a unit, and reports the
-    remaining work in `exit_hints`, which a reconcile uses for no other purpose.
-    """
-    has_failure = any(row.verdict in (Result.FAILED, Result.UNCERTAIN) for row in section.units)
-    return bool(section.exit_hints) and not has_failure
 
 
 def _tear_down_for_lost_claims(
@@ -191,7 +162,7 @@ def _tear_down_for_lost_claims(
     if any(document.unit.kind == SCRIPT_KIND and "claims" in document.spec for document in started):
         # The claims of an unfinished run reach the state only with its import. A run that tears down no unit does that.
         import_section = tear_down(frozenset())
-        after_import = _fetch_state(states, snapshot.environment)
+        after_import = _refetch_state(states, snapshot.environment)
         if import_section.run is None or after_import is None:
             return import_section
         snapshot = after_import
@@ -199,26 +170,54 @@ def _tear_down_for_lost_claims(
     return tear_down(losing_claims) if losing_claims else None
 
 
-def _forgotten_teardown_warnings(
-    before: StateSnapshot, units: Mapping[str, RenderedUnit], section: EnvironmentReport
-) -> Iterator[Diagnostic]:
-    """Warn about the Commands whose new receipt has made nyl forget an earlier teardown."""
-    for row in section.units:
-        if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
-            continue
-        unit = units[row.unit]
-        for name in before.desired.keys() & {unit.name, *unit.former_names}:
-            observed = before.observed.get(name)
-            deployed = DeployedScript(for_teardown(before.desired[name], observed), observed)
-            if warning := replaced_teardown_warning(deployed, unit):
-                yield warning
+def _reconcile_despite_removal(
+    states: States, request: ReconcileRequest, lookup: ApproverLookup | None, record: PreviewRecord, renew: LeaseHook
+) -> EnvironmentReport:
+    """Reconcile the preview. If a removal had the lease that this run waited for, create the preview again."""
+    (name,) = request.selection.names
+    (section,) = reconcile(states.workspace, request, lookup, renew).environments
+    if _was_removed(section):
+        _create_state(states, request, record)
+        (section,) = reconcile(states.workspace, request, lookup, renew).environments
+    if _was_removed(section):
+        raise changed_error(name, how="removed")
+    return section
+
+
+def _with_follow_up_runs(
+    states: States,
+    request: ReconcileRequest,
+    lookup: ApproverLookup | None,
+    section: EnvironmentReport,
+    declared: Set[str],
+    renew: LeaseHook,
+) -> EnvironmentReport:
+    """Replace renamed Commands, or recreate torn-down units, and add those runs to the deployment's `section`."""
+    workspace = states.workspace
+    if renamed := _renamed_in(states, section, declared):
+        teardown_section = _tear_down_renamed(workspace, _with_approvals_of(request, renamed), lookup, declared)
+        redeployed = reconcile(workspace, _with_approvals_of(request, declared), lookup, renew).environments[0]
+        return combined(combined(section, teardown_section), redeployed)
+    if _needs_recreation(section):
+        return combined(section, reconcile(workspace, request, lookup).environments[0])
+    return section
+
+
+def _needs_recreation(section: EnvironmentReport) -> bool:
+    """Return whether a run without failures has torn down a unit that is still declared.
+
+    That follows a change of kind or an interrupted removal. A run does not recreate such a unit, and reports the
+    remaining work in `exit_hints`, which a reconcile uses for no other purpose.
+    """
+    has_failure = any(row.verdict in (Result.FAILED, Result.UNCERTAIN) for row in section.units)
+    return bool(section.exit_hints) and not has_failure
 
 
 def _renamed_in(states: States, section: EnvironmentReport, declared: Set[str]) -> Set[str]:
     """Return the removed Commands whose teardown a run skipped, because a declared unit has the same resources."""
     if not any(row.stop and row.stop.cause is Cause.SHARED_RESOURCES for row in section.units):
         return frozenset()
-    snapshot = _fetch_state(states, section.environment)
+    snapshot = _refetch_state(states, section.environment)
     return renamed_commands(snapshot, declared).keys() if snapshot else frozenset()
 
 
@@ -238,6 +237,21 @@ def _tear_down_renamed(
     return reconcile(workspace, request, lookup, request_teardowns).environments[0]
 
 
+def _forgotten_teardown_warnings(
+    before: StateSnapshot, units: Mapping[str, RenderedUnit], section: EnvironmentReport
+) -> Iterator[Diagnostic]:
+    """Warn about the Commands whose new receipt has made nyl forget an earlier teardown."""
+    for row in section.units:
+        if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
+            continue
+        unit = units[row.unit]
+        for name in before.desired.keys() & {unit.name, *unit.former_names}:
+            observed = before.observed.get(name)
+            deployed = DeployedScript(for_teardown(before.desired[name], observed), observed)
+            if warning := replaced_teardown_warning(deployed, unit):
+                yield warning
+
+
 def _with_approvals_of(request: ReconcileRequest, units: Set[str]) -> ReconcileRequest:
     """Keep only the approvals of these units, because a run rejects those of units that it does not process."""
     kept: list[str] = []
@@ -249,7 +263,7 @@ def _with_approvals_of(request: ReconcileRequest, units: Set[str]) -> ReconcileR
     return replace(request, approval=replace(request.approval, units=tuple(kept)))
 
 
-def _read_state(states: States, name: str) -> StateSnapshot | None:
+def _cached_state(states: States, name: str) -> StateSnapshot | None:
     found = states.preview(name)
     if found is None:
         return None
@@ -257,16 +271,22 @@ def _read_state(states: States, name: str) -> StateSnapshot | None:
     return snapshot
 
 
-def _fetch_state(states: States, name: str) -> StateSnapshot | None:
+def _refetch_state(states: States, name: str) -> StateSnapshot | None:
     states.invalidate()
-    return _read_state(states, name)
+    return _cached_state(states, name)
+
+
+def _failed_before_run(section: EnvironmentReport) -> bool:
+    return section.run is None and not _was_removed(section)
 
 
 def _was_removed(section: EnvironmentReport) -> bool:
     return section.run is None and any(problem.code is Code.STATE_MISSING for problem in section.diagnostics)
 
 
-def _template(project: Project, template_name: str | None, existing: StateSnapshot | None) -> EnvironmentTemplate:
+def _select_template(
+    project: Project, template_name: str | None, existing: StateSnapshot | None
+) -> EnvironmentTemplate:
     """Select the given template, or else the preview's recorded one or the only one. Raises NYL-PREVIEW-INVALID."""
     templates = project.templates
     recorded = existing.record.preview if existing else None
@@ -312,12 +332,14 @@ def _check_publication_unmoved(snapshot: StateSnapshot, project: Project) -> Non
                 check_same_place(document.spec, project)
 
 
-def _problems(workspace: Workspace, commit: str, template: EnvironmentTemplate, name: str) -> tuple[Diagnostic, ...]:
+def _validate_template(
+    workspace: Workspace, commit: str, template: EnvironmentTemplate, name: str
+) -> tuple[Diagnostic, ...]:
     tree = partial(workspace.content(commit).source_tree, workspace.objects, workspace.cache)
     return template_problems(workspace, workspace.project_at(commit), template, tree, name)
 
 
-def _create(states: States, request: ReconcileRequest, record: PreviewRecord) -> None:
+def _create_state(states: States, request: ReconcileRequest, record: PreviewRecord) -> None:
     """Create the state, unless the units are invalid. It has an expiry from its first commit, in case of a crash."""
     workspace = states.workspace
     (name,) = request.selection.names

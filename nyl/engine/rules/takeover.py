@@ -195,8 +195,8 @@ class Takeover(Struct, dict=True):
 
         desired = snapshot.desired.get(unit)
         # Outdated entries must leave no trace in the documents, so they are used only if there is no other entry.
-        valid_entries = [each for each in entries if not self._is_outdated(each)]
-        entry = _entry_to_import(valid_entries or entries, desired, observed)
+        up_to_date = [each for each in entries if not self._is_outdated(each)]
+        entry = _entry_to_import(up_to_date or entries, desired, observed)
         documents: ImportedDocuments | None
         if is_outdated:
             documents = self._contested_documents(entry, decision, desired, observed)
@@ -246,7 +246,7 @@ class Takeover(Struct, dict=True):
         if decision.fate is ImportOutcome.UNCERTAIN and decision.reason:
             # The dead run did not record this uncertainty, so a new checkpoint replaces any that it has.
             if document is not None:
-                document = _with_valid_attempts(document, desired, observed)
+                document = _with_attempts_since_stored_receipt(document, desired, observed)
             return ImportedDocuments(document, self._uncertain_checkpoint(entry, decision.reason, observed))
         return ImportedDocuments(document, entry.checkpoint)
 
@@ -445,7 +445,7 @@ def _entry_to_import(
     return replace(newest, document=without_start(newest.document, desired, observed))
 
 
-def _with_valid_attempts(
+def _with_attempts_since_stored_receipt(
     document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DesiredUnit:
     """Rebuild a start record if its `attempts`, the executions since a receipt, refer to the wrong receipt.
@@ -486,7 +486,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
     return DeadRunEntry(
         unit=unit,
         run=run,
-        ending=_ending(ref, is_broken=is_broken),
+        ending=_dead_run_cause(ref, is_broken=is_broken),
         key=executing_key or (document.execution_key if document else ""),
         document=document,
         checkpoint=checkpoint,
@@ -496,7 +496,7 @@ def _entry(unit: str, run: str, ref: RunRef, *, is_broken: bool) -> DeadRunEntry
     )
 
 
-def _ending(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
+def _dead_run_cause(ref: RunRef, *, is_broken: bool) -> DeadRunCause:
     if is_broken:
         return DeadRunCause.BROKEN
     # The cause is shown only for a unit that was still executing. If the run finished anyway, it counts as cancelled.
@@ -516,10 +516,10 @@ def _interruption_reason(entry: DeadRunEntry) -> str:
     return f"run {entry.run} was {doing} {entry.ending.value}"
 
 
-def _decide_outdated(entry: DeadRunEntry, recorded: ObservedUnit | None) -> ImportDecision:
-    if _resolves_uncertainty(entry.checkpoint, recorded):
+def _decide_outdated(entry: DeadRunEntry, observed: ObservedUnit | None) -> ImportDecision:
+    if _resolves_uncertainty(entry.checkpoint, observed):
         return ImportDecision(ImportOutcome.LATE)
-    if entry.is_local and contradicts(entry.checkpoint, recorded):
+    if entry.is_local and contradicts(entry.checkpoint, observed):
         reason = f"it has a result from the local run {entry.run}, and another one from a run on the remote"
         return ImportDecision(ImportOutcome.UNCERTAIN, reason)
     return ImportDecision(ImportOutcome.DROPPED)

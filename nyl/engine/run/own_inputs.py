@@ -132,9 +132,9 @@ class OwnInputs(Struct, frozen=True):
         if observed is None or observed.receipt is None:
             return False
         # After a failed execution, `recorded` describes the failed attempt. The receipt belongs to the last success.
-        executed = last_success(recorded, observed) or recorded
-        recorded_keys = dependency_keys(executed.resolved_spec)
-        values = recorded_values(unit, executed)
+        succeeded = last_success(recorded, observed) or recorded
+        recorded_keys = dependency_keys(succeeded.resolved_spec)
+        values = recorded_values(unit, succeeded)
         if values is None:
             return False
         try:
@@ -142,7 +142,7 @@ class OwnInputs(Struct, frozen=True):
         except NylError:
             return False
         spec = _with_recorded_keys(unit, spec, recorded_keys)
-        key = key_for_receipt(unit.driver, spec, inputs, observed.receipt, executed)
+        key = key_for_receipt(unit.driver, spec, inputs, observed.receipt, succeeded)
         return key == observed.receipt.execution_key
 
     def deployed_version(self, name: str, ledger: Ledger) -> UnitVersion | None:

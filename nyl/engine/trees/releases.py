@@ -154,8 +154,8 @@ def _external_source(workspace: Workspace, path: Path, allow_plain: bool) -> Dir
 
 def _render_objects(workspace: Workspace, request: ReleaseRequest, allow_plain: bool = False) -> _Rendering:
     input_choice = InputChoice(_overrides(request), request.group, request.defaults_only)
-    untracked_inputs = open_carry_files(workspace)
-    with closing(worktree_session(workspace, request.options, untracked_inputs)) as session:
+    carry_files = open_carry_files(workspace)
+    with closing(worktree_session(workspace, request.options, carry_files)) as session:
         resolved_target = select_target(session.declarations, request.target) if request.target is not None else None
         declared_target = resolved_target.target if resolved_target else None
         source = release_source(workspace, session, request.file, allow_plain)

@@ -118,19 +118,19 @@ def plan_target(session: RenderSession, target: DeploymentTarget) -> TargetPlan:
     problems.raise_any()
     enabled = {name: group for name, group in rendered.items() if group.enabled}
     remote = RemoteReleases(session)
-    local = session.declarations.releases
+    local_releases = session.declarations.releases
 
     def releases_of(group: ApplicationGroup) -> Mapping[str, ReleaseDocument]:
-        return remote.documents(group) if group.source.is_remote else local
+        return remote.documents(group) if group.source.is_remote else local_releases
 
     def tree_of(group: ApplicationGroup) -> WholeTree:
         return (remote.source(group) or session).tree
 
     releases = group_releases(enabled.values(), releases_of)
-    missing: list[NylError] = []
+    missing_directories: list[NylError] = []
     warnings = (
         *empty_selector(session.declarations, target),
-        *empty_groups(enabled.values(), releases, tree_of, missing.append),
+        *empty_groups(enabled.values(), releases, tree_of, missing_directories.append),
     )
     return TargetPlan(
         session,
@@ -140,7 +140,7 @@ def plan_target(session: RenderSession, target: DeploymentTarget) -> TargetPlan:
         releases,
         remote,
         warnings,
-        tuple(missing),
+        tuple(missing_directories),
     )
 
 
@@ -163,14 +163,14 @@ class _JobFactory:
     def __init__(self, plan: TargetPlan) -> None:
         self._plan = plan
         self._templates = BundleTemplates(plan.target.context)
-        self._context = digest_of(plan.target.context)
+        self._context_digest = digest_of(plan.target.context)
         self._project = expansion_project(plan.session.tree, plan.session.project.config)
-        self._left_out = excluded_source_directories(plan.session)
+        self._excluded_directories = excluded_source_directories(plan.session)
 
     def job(self, release: GroupRelease, values: Mapping[str, Any] | None) -> ReleaseJob:
         remote = self._plan.remote.source(release.group)
         if remote is None:
-            source = BundleSource(self._plan.session.tree, release.document, self._left_out)
+            source = BundleSource(self._plan.session.tree, release.document, self._excluded_directories)
         else:
             source = BundleSource(remote.tree, release.document, (), remote.shown)
         project = remote.project if remote else self._project
@@ -184,16 +184,17 @@ class _JobFactory:
             kube_version=cluster.kube_version,
             api_versions=cluster.api_versions,
             cluster=cluster.name,
-            preview=self._preview(release),
+            preview=self._preview_scope(release),
             marks_large_objects=release.group.marks_large_objects,
-            key=self._key(release, source, project, values),
+            key=self._cache_key(release, source, project, values),
         )
 
-    def _preview(self, release: GroupRelease) -> PreviewScope | None:
+    def _preview_scope(self, release: GroupRelease) -> PreviewScope | None:
         target = self._plan.target.target
-        return PreviewScope.of(target.name, release) if target.copy_of else None
+        belongs_to_preview = bool(target.copy_of)
+        return PreviewScope.of(target.name, release) if belongs_to_preview else None
 
-    def _key(
+    def _cache_key(
         self,
         release: GroupRelease,
         source: BundleSource,
@@ -202,12 +203,12 @@ class _JobFactory:
     ) -> str:
         cluster = self._plan.target.cluster
         entry = source.tree.entry(source.entry_file)
-        preview = self._preview(release)
+        preview = self._preview_scope(release)
         return digest_of(
             [
                 str(release.address),
                 [source.entry_file, entry.oid if entry else "", source.origin, source.left_out],
-                [self._context, values, release.destination, cluster.kube_version, cluster.api_versions],
+                [self._context_digest, values, release.destination, cluster.kube_version, cluster.api_versions],
                 [project.folder, project.components_search_paths, project.helm_chart_search_paths],
                 project.aliases,
                 preview.external if preview else None,
@@ -219,5 +220,6 @@ class _JobFactory:
 def excluded_source_directories(session: RenderSession) -> tuple[str, ...]:
     """Return the directories excluded from the source, without trailing slashes."""
     tree = session.tree
-    excluded = excluded_directories(tree.files((INDEX,)), tree.project_folder, session.project.config)
+    rendered_indexes = tree.files((INDEX,))
+    excluded = excluded_directories(rendered_indexes, tree.project_folder, session.project.config)
     return tuple(folder.rstrip("/") for folder in excluded)

@@ -76,8 +76,8 @@ def assess_lease(
     `signalled` are the dead runs that were sent a hold and did not record it. They must be imported too.
     """
     recorded = recorded_runs(lease, _commits(runs))
-    unrecorded = {run: ref for run, ref in runs.items() if run not in recorded}
-    to_import = {run: ref for run, ref in unrecorded.items() if needs_import(ref) or run in signalled}
+    remaining = {run: ref for run, ref in runs.items() if run not in recorded}
+    to_import = {run: ref for run, ref in remaining.items() if needs_import(ref) or run in signalled}
     stale = tuple(sorted(runs.keys() - to_import.keys()))
 
     def awaiting_import(status: LeaseAvailability, holder: Holder) -> LeaseAssessment:
@@ -86,7 +86,7 @@ def assess_lease(
     if lease and lease.state is LeaseState.BROKEN:
         # This ends every run: any run other than the holder had already lost the lease.
         return awaiting_import(LeaseAvailability.BROKEN, _broken_holder(lease))
-    live_holder = _live_holder(lease, unrecorded, now)
+    live_holder = _live_holder(lease, remaining, now)
     if live_holder:
         return LeaseAssessment(LeaseAvailability.HELD, live_holder)
     if lease:
