@@ -36,21 +36,21 @@ def print_utf8() -> None:
 @contextmanager
 def kept_stdout() -> Iterator[None]:
     """Reserve stdout for `write_out`. Redirect output from drivers and their subprocesses to stderr."""
-    before = sys.stdout
-    own = _duplicate_stdout(before)
-    _kept.append(own or _stdout())
+    original = sys.stdout
+    duplicate = _duplicate_stdout(original)
+    _kept.append(duplicate or _stdout())
     try:
-        if own is not None:
+        if duplicate is not None:
             os.dup2(2, 1)
         with redirect_stdout(sys.stderr):
             yield
     finally:
         _kept.pop()
-        if own is not None:
+        if duplicate is not None:
             with suppress(OSError):
-                before.flush()
-            os.dup2(own.fileno(), 1)
-            own.close()
+                original.flush()
+            os.dup2(duplicate.fileno(), 1)
+            duplicate.close()
 
 
 def _duplicate_stdout(stream: TextIO | None) -> TextIO | None:

@@ -130,8 +130,8 @@ class Spool:
     """
 
     def __init__(self) -> None:
-        self._room = MEMORY_LIMIT
-        self._end = 0
+        self._free_memory = MEMORY_LIMIT
+        self._file_size = 0
         self._lock = threading.Lock()
 
     @cached_property
@@ -148,12 +148,13 @@ class Spool:
         """Store a text that is already masked. It stays in memory if it fits or the file cannot be written."""
         data = text.encode()
         with self._lock:
-            if len(data) <= self._room:
-                self._room -= len(data)
+            if len(data) <= self._free_memory:
+                self._free_memory -= len(data)
                 return text
-            offset = self._end
+            offset = self._file_size
             try:
-                self._end += os.pwrite(self.descriptor, data, offset)
+                self._file_size += os.pwrite(self.descriptor, data, offset)
             except OSError:
                 return text
-            return SpooledText(self, offset, len(data)) if self._end == offset + len(data) else text
+            is_fully_written = self._file_size == offset + len(data)
+            return SpooledText(self, offset, len(data)) if is_fully_written else text

@@ -53,7 +53,7 @@ class GitConfig(Struct, frozen=True):
 
     def get(self, name: str) -> str | None:
         """Return the effective value, or None. Section and variable names are case-insensitive."""
-        wanted = _normalize(name)
+        wanted = _canonical_name(name)
         return next((setting.value for setting in reversed(self.settings) if setting.name == wanted), None)
 
     def by_subsection(self, section: str, variable: str) -> dict[str, str]:
@@ -103,13 +103,12 @@ def shared_url(url: str) -> str:
     scheme, separator, rest = url.partition("://")
     if not separator:
         if not url.startswith(("/", ".")) and _SCP.fullmatch(url):
-            return _https(url)
+            return _as_https(url)
         return posixpath.normpath(url) if url.startswith("/") else url
     if scheme.lower() == "file":
         return posixpath.normpath(unquote(rest))
-    usual = scheme.lower() in ("https", "ssh") and urlsplit(url).port in (None, _DEFAULT_PORTS[scheme.lower()])
-    if usual:
-        return _https(url)
+    if scheme.lower() in ("https", "ssh") and urlsplit(url).port in (None, _DEFAULT_PORTS[scheme.lower()]):
+        return _as_https(url)
     return _PASSWORD.sub("", url) if scheme.lower() == "ssh" else without_credentials(url)
 
 
@@ -118,10 +117,13 @@ def comparable_url(url: str) -> str:
     if "://" in url:
         scheme, _, rest = url.partition("://")
         if scheme.lower() == "file":
-            return _path(unquote(rest))
-        return _remote(url, scheme.lower())
+            return _comparable_path(unquote(rest))
+        return _comparable_remote(url, scheme.lower())
     match = _SCP.fullmatch(url) if not url.startswith(("/", ".")) else None
-    return f"{match[1].lower()}/{_path(match[2]).lstrip('/')}" if match else _path(url)
+    if match is None:
+        return _comparable_path(url)
+    host, path = match.groups()
+    return f"{host.lower()}/{_comparable_path(path).lstrip('/')}"
 
 
 def is_other_repository(url: str, other: str) -> bool:
@@ -136,10 +138,10 @@ def is_relative(url: str) -> bool:
     return url.startswith(".") or not _SCP.fullmatch(url)
 
 
-def _normalize(name: str) -> str:
+def _canonical_name(name: str) -> str:
     section, _, rest = name.partition(".")
-    middle, dot, variable = rest.rpartition(".")
-    return f"{section.lower()}.{middle}{dot}{variable.lower()}"
+    subsection, dot, variable = rest.rpartition(".")
+    return f"{section.lower()}.{subsection}{dot}{variable.lower()}"
 
 
 def _readable(value: str) -> str:
@@ -147,22 +149,25 @@ def _readable(value: str) -> str:
     return value.encode(errors="surrogateescape").decode(errors="replace")
 
 
-def _https(url: str) -> str:
+def _as_https(url: str) -> str:
     host, _, path = comparable_url(url).partition("/")
     # Azure DevOps serves repositories at `_git/<name>` and treats `.git` as part of the name.
     suffix = "" if "/_git/" in f"/{path}" else ".git"
     return f"https://{host}/{quote(path, safe=_UNQUOTED)}{suffix}"
 
 
-def _path(path: str) -> str:
+def _comparable_path(path: str) -> str:
     normal = posixpath.normpath(path) if path else path
     if normal.startswith("//"):
         normal = normal[1:]
     return normal.removesuffix("/.git").removesuffix(".git")
 
 
-def _remote(url: str, scheme: str) -> str:
+def _comparable_remote(url: str, scheme: str) -> str:
     parts = urlsplit(url)
     port = f":{parts.port}" if parts.port not in (None, _DEFAULT_PORTS.get(scheme)) else ""
     host = (parts.hostname or "").lower()
-    return f"{f'[{host}]' if ':' in host else host}{port}/{_path(unquote(parts.path)).lstrip('/')}"
+    if ":" in host:
+        host = f"[{host}]"
+    path = _comparable_path(unquote(parts.path)).lstrip("/")
+    return f"{host}{port}/{path}"

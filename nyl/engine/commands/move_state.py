@@ -127,8 +127,8 @@ def move_units(
     environments = (origin, operation.environment)
     old_store, new_store = (states.store(declared_environment(workspace, name)) for name in environments)
     invocation = open_invocation(workspace, Selection(environments), SourceChoice(), requires_promotion=False)
-    for error in invocation.failures.values():
-        raise error
+    if invocation.failures:
+        raise next(iter(invocation.failures.values()))
     old, new = (invocation.rendered[name] for name in environments)
     old = _origin_to_check(invocation, old, new, units)
     names = named_units(origin, units)
@@ -348,13 +348,13 @@ class _UnitMove(Struct, frozen=True):
     def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Copy the units to the new state, and return the change that removes them from the old one."""
         environments = dict.fromkeys(self.units, self.operation.environment)
-        # `moved` is the whole old state, with the new environment in the moving units and in the dependencies on them.
-        moved = Renaming(old_state.environment, environments=environments).snapshot(old_state)
+        # `renamed` is the old state, with the new environment in the moving units and in the dependencies on them.
+        renamed = Renaming(old_state.environment, environments=environments).snapshot(old_state)
         # Write the new state under its own lease, while the old state's lease is still held.
-        operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, moved))
+        operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, renamed))
         deletions = dict.fromkeys(self.units)  # None deletes a document.
-        desired = changed_documents(old_state.desired, {**moved.desired, **deletions})
-        observed = changed_documents(old_state.observed, {**moved.observed, **deletions})
+        desired = changed_documents(old_state.desired, {**renamed.desired, **deletions})
+        observed = changed_documents(old_state.observed, {**renamed.observed, **deletions})
         transition = DraftTransition(desired=desired, observed=observed, environment=self._with_former_units(old_state))
         return self._summarized("moved", transition)
 
@@ -373,16 +373,16 @@ class _UnitMove(Struct, frozen=True):
         return replace(record, former_units=(*earlier_entries, *new_entries))
 
     def _receive(
-        self, old_state: StateSnapshot, moved: StateSnapshot, new_state: StateSnapshot, _: Actor
+        self, old_state: StateSnapshot, renamed: StateSnapshot, new_state: StateSnapshot, _: Actor
     ) -> StateChange:
         """Return the change that adds the units to the new state. For `moved`, see `transfer`."""
         self._check(old_state, new_state)
         # The new environment may already have tried to deploy a unit of the same name. The moved unit replaces that
         # record, and takes over its hold. It also takes over its failure, unless both have the same execution key.
-        moved = with_replaced_attempts(moved, new_state, self.units)
+        incoming = with_replaced_attempts(renamed, new_state, self.units)
         desired = {}
         for unit in self.units:
-            document = moved.desired[unit]
+            document = incoming.desired[unit]
             replaced = new_state.desired.get(unit)
             if replaced and replaced.unit.uid == document.unit.uid:
                 continue  # The same unique ID means that an interrupted move has already copied this unit.
@@ -390,13 +390,13 @@ class _UnitMove(Struct, frozen=True):
             # A unit that ran with --worktree refers to a commit of the uncommitted files. Copy that too.
             if worktree_commit := snapshot_of(document.source_revision):
                 hand_over(worktree_commit, self.old_store.access.repository, self.new_store.access.repository)
-        ledger = ledger_of(self.old_store, old_state)  # reads the units' artifacts
-        observations = {unit: each for unit, each in moved.observations.items() if unit in desired}
+        old_ledger = ledger_of(self.old_store, old_state)  # reads the units' artifacts
+        observations = {unit: each for unit, each in incoming.observations.items() if unit in desired}
         attestations = {unit: each for unit, each in old_state.attestations.items() if unit in desired}
         transition = DraftTransition(
             desired=desired,
-            observed={unit: moved.observed.get(unit) for unit in desired},
-            artifacts={unit: ledger.facts_of(unit).artifacts for unit in desired},
+            observed={unit: incoming.observed.get(unit) for unit in desired},
+            artifacts={unit: old_ledger.facts_of(unit).artifacts for unit in desired},
             observations=observations,
             attestations=attestations,
         )

@@ -104,15 +104,15 @@ def teardown_candidates(
     preview. `has_other_files` returns whether its teardown's files differ from those in the recorded commit.
     """
     recorded = unit.document
-    versions = [TeardownCandidate(recorded)] if "teardown" in recorded.spec else []
+    candidates = [TeardownCandidate(recorded)] if "teardown" in recorded.spec else []
     failed_executions = attempts_of(recorded, unit.observed).versions
     for failed in reversed(failed_executions):
         if "teardown" not in failed.spec:
             continue
         if _may_declare_other_resources(failed, recorded) or has_other_files(failed):
             # This teardown may fail: its script may be broken, and often deletes the same resources again.
-            versions.append(TeardownCandidate(failed, must_succeed=False))
-    return versions
+            candidates.append(TeardownCandidate(failed, must_succeed=False))
+    return candidates
 
 
 def replaced_teardown_warning(before: DeployedScript, unit: RenderedUnit) -> Diagnostic | None:
@@ -233,11 +233,11 @@ def _has_name(text: str, preview: str) -> bool:
 
 
 def _would_delete_resources_of(teardown: Teardown, other: DeployedScript) -> bool:
-    own = teardown.unit.document
+    in_preview = teardown.unit.document
     # Only an equal teardown is known to name the same resources.
-    if teardown_inputs(own.resolved_spec) != teardown_inputs(other.document.resolved_spec):
+    if teardown_inputs(in_preview.resolved_spec) != teardown_inputs(other.document.resolved_spec):
         return False
-    if selects_by_environment(own.spec, other.document.spec):
+    if selects_by_environment(in_preview.spec, other.document.spec):
         return False
     outputs = teardown.unit.outputs
     # Equal outputs identify the same resources, whatever else the teardown reads.
@@ -248,13 +248,13 @@ def _would_delete_resources_of(teardown: Teardown, other: DeployedScript) -> boo
 
 def _can_tell_apart(teardown: Teardown, declared: DesiredUnit) -> bool:
     """Return whether a teardown reads anything that differs from a declared Command with equal teardown inputs."""
-    own = teardown.unit.document
-    if own.resolved_spec.get("workingDir") != declared.resolved_spec.get("workingDir"):
+    in_preview = teardown.unit.document
+    if in_preview.resolved_spec.get("workingDir") != declared.resolved_spec.get("workingDir"):
         return True
     # The caller has only searched the specs for this variable. `selects_by` also searches the steps' files.
     if teardown.selects_by("NYL_ENVIRONMENT", declared.spec):
         return True
-    if own.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):
+    if in_preview.unit.name != declared.unit.name and teardown.selects_by("NYL_UNIT", declared.spec):
         return True
     # The caller has ruled out equal outputs, so a teardown that reads them gets other values.
     return bool(teardown.unit.outputs) and teardown.reads("NYL_RECEIPT")

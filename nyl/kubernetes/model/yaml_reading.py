@@ -19,20 +19,20 @@ from nyl.core.yaml.reader import Reader
 from nyl.core.yaml.scalars import ScalarRefused, WrittenFloat, float_text
 from nyl.kubernetes.model.sops import SopsEncrypted, is_sops_document
 
-_WORDS: dict[str, Any] = {
+_NULLS_AND_BOOLEANS: dict[str, Any] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"), True),
     **dict.fromkeys(("n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"), False),
 }
-_NUMERIC = frozenset("0123456789+-.")
+_NUMBER_STARTS = frozenset("0123456789+-.")
 _INTEGER = re.compile(r"([-+]?)(?:0[bB]([01]+)|0[oO]?([0-7]+)|0[xX]([0-9a-fA-F]+)|(0|[1-9][0-9]*))", re.ASCII)
 _BASES = (2, 8, 16, 10)
 _FLOAT = re.compile(r"([-+]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([-+]?)([0-9]+))?", re.ASCII)
 _NOT_FINITE = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
 _PORTABLE_FLOAT = re.compile(r"(?:-?[0-9]+\.[0-9]*|\.[0-9]+)(?:[eE][-+][0-9]+)?", re.ASCII)
 _MAX_DIGITS = 1_000
-_TAG = "tag:yaml.org,2002:"
-_TYPES: dict[str, tuple[type, ...]] = {
+_TAG_PREFIX = "tag:yaml.org,2002:"
+_TYPES_BY_TAG: dict[str, tuple[type, ...]] = {
     "bool": (bool,),
     "int": (int,),
     "float": (float, int),
@@ -41,10 +41,9 @@ _TYPES: dict[str, tuple[type, ...]] = {
 }
 ALIAS_LIMIT = 1_000_000
 """Extra nodes that aliases may add. Without aliases, a file has at most one node per two characters."""
-_SOURCE = "# Source: "
-_MARKER = re.compile(r"---(?:\s+#.*|\s*)")
-_VERSION = re.compile(r"[^/\s]+(?:/[^/\s]+)?")
-_TYPE = frozenset({"apiVersion", "kind"})
+_SOURCE_COMMENT = "# Source: "
+_DOCUMENT_MARKER = re.compile(r"---(?:\s+#.*|\s*)")
+_API_VERSION = re.compile(r"[^/\s]+(?:/[^/\s]+)?")
 
 
 class ParsedManifest(Struct, frozen=True):
@@ -74,7 +73,7 @@ def read_manifests(
     Likewise, `on_unknown_tag` receives a tag that kubectl ignores, which is otherwise an error.
     Raises NYL-YAML-INVALID, and NYL-MANIFEST-INVALID for an invalid object or, with `reject_sops`, an encrypted one.
     """
-    lines = text.splitlines() if _SOURCE in text else None  # valid YAML has the same line breaks as Python
+    lines = text.splitlines() if _SOURCE_COMMENT in text else None  # valid YAML has the same line breaks as Python
     limit = ALIAS_LIMIT + len(text) // 2
     reader = Reader(file, limit, KubectlRules(), first_line - 1, on_duplicate, on_unknown_tag=on_unknown_tag)
     manifests = []
@@ -111,9 +110,9 @@ class KubectlRules:
 
     def plain(self, text: str) -> Any:
         """Parse a plain scalar. Raises ScalarRefused for NaN, infinities and overly long numbers."""
-        if text in _WORDS:
-            return _WORDS[text]
-        return _number(text) if text[0] in _NUMERIC else text
+        if text in _NULLS_AND_BOOLEANS:
+            return _NULLS_AND_BOOLEANS[text]
+        return _number(text) if text[0] in _NUMBER_STARTS else text
 
     def key(self, text: str) -> str:
         """Convert a plain scalar to a key. Raises ScalarRefused for null, which kubectl also rejects."""
@@ -128,13 +127,13 @@ class KubectlRules:
 
     def tagged(self, tag: str, text: str) -> Any:
         """Parse a tagged scalar. Raises ScalarRefused if it does not match the tag's type."""
-        name = tag.removeprefix(_TAG)
+        name = tag.removeprefix(_TAG_PREFIX)
         if name == "binary":
             return _binary(text)
-        if name not in _TYPES:
+        if name not in _TYPES_BY_TAG:
             raise ScalarRefused(f"the tag {tag} is not supported")
         value = text if name == "timestamp" else self.plain(text)
-        if not isinstance(value, _TYPES[name]) or (isinstance(value, bool) and name != "bool"):
+        if not isinstance(value, _TYPES_BY_TAG[name]) or (isinstance(value, bool) and name != "bool"):
             raise ScalarRefused(f"{text!r} is not a valid {name}")
         return float(value) if name == "float" and isinstance(value, int) else value
 
@@ -145,17 +144,20 @@ def _number(text: str) -> Any:
     # Underscores are ignored unless the number starts with a dot.
     digits = text.replace("_", "") if text[0] != "." else text
     integer = _INTEGER.fullmatch(digits)
-    parsed = _FLOAT.fullmatch(digits)
-    if (integer or parsed) and len(digits) > _MAX_DIGITS:
+    decimal = _FLOAT.fullmatch(digits)
+    if (integer or decimal) and len(digits) > _MAX_DIGITS:
         raise ScalarRefused(f"a number of {len(digits)} characters is too long")
     if integer:
-        sign, *parts = integer.groups()
-        value = next(int(part, base) for part, base in zip(parts, _BASES, strict=True) if part is not None)
+        sign, *digits_by_base = integer.groups()
+        value = next(int(part, base) for part, base in zip(digits_by_base, _BASES, strict=True) if part is not None)
         return -value if sign == "-" else value
     if _NOT_FINITE.fullmatch(text):
         raise ScalarRefused(f"{text} is not a valid JSON number")
-    if parsed and (parsed[2] or parsed[3]) and float(digits) not in (float("inf"), float("-inf")):
-        return _float(digits, parsed)
+    if not decimal:
+        return text
+    _sign, whole, fraction, _exponent_sign, _exponent = decimal.groups()
+    if (whole or fraction) and float(digits) not in (float("inf"), float("-inf")):
+        return _float(digits, decimal)
     return text
 
 
@@ -171,15 +173,18 @@ def _float(text: str, parsed: re.Match[str]) -> float:
 
 def _float_key(value: float) -> str:
     """Format a float key like Go's `g` format: the shortest single-precision representation."""
-    single = _single(value)
-    shortest = next(text for text in (f"{single:.{digits}e}" for digits in range(17)) if _single(float(text)) == single)
+    single = _to_float32(value)
+    shortest_first = (f"{single:.{digits}e}" for digits in range(17))
+    shortest = next(text for text in shortest_first if _to_float32(float(text)) == single)
     mantissa, _, power = shortest.partition("e")
     if not -4 <= int(power) < 6:
         return shortest
-    return f"{single:.{max(len(mantissa.lstrip('-').replace('.', '')) - 1 - int(power), 0)}f}"
+    significant_digits = len(mantissa.lstrip("-").replace(".", ""))
+    decimal_places = max(significant_digits - 1 - int(power), 0)
+    return f"{single:.{decimal_places}f}"
 
 
-def _single(value: float) -> float:
+def _to_float32(value: float) -> float:
     try:
         return float(struct.unpack("<f", struct.pack("<f", value))[0])
     except OverflowError:
@@ -197,12 +202,12 @@ def _objects(value: Any, location: Location) -> Iterator[dict[str, Any]]:
     _check(value, location)
     kind = value["kind"]
     items = value.get("items")
-    is_list = kind == "List" and value["apiVersion"] == "v1"
-    if not (is_list or (kind.endswith("List") and isinstance(items, list))):
-        yield value
-    elif isinstance(items, list):
+    is_generic_list = kind == "List" and value["apiVersion"] == "v1"
+    if kind.endswith("List") and isinstance(items, list):
         for item in items:
             yield from _objects(_infer_type(item, value), location)
+    elif not is_generic_list:
+        yield value
     elif items is not None:
         _reject("`items` must be a list", location)
 
@@ -211,7 +216,8 @@ def _infer_type(item: Any, parent: dict[str, Any]) -> Any:
     """Fill in apiVersion and kind, which the items of a typed list such as ConfigMapList may omit."""
     kind = parent["kind"].removesuffix("List")
     if kind and isinstance(item, dict) and not item.get("kind"):
-        return {"apiVersion": parent["apiVersion"], "kind": kind, **{k: v for k, v in item.items() if k not in _TYPE}}
+        other_fields = {key: value for key, value in item.items() if key not in ("apiVersion", "kind")}
+        return {"apiVersion": parent["apiVersion"], "kind": kind, **other_fields}
     return item
 
 
@@ -221,7 +227,7 @@ def _check(value: Any, location: Location) -> None:
     for field in ("apiVersion", "kind"):
         if not isinstance(value.get(field), str) or not value[field]:
             _reject(f"it has no {field}", location)
-    if not _VERSION.fullmatch(value["apiVersion"]):
+    if not _API_VERSION.fullmatch(value["apiVersion"]):
         _reject(f"its apiVersion {value['apiVersion']!r} is neither <version> nor <group>/<version>", location)
     metadata = value.get("metadata", {})
     if metadata is None and value["kind"].endswith("List"):
@@ -240,11 +246,11 @@ def _helm_source(lines: list[str], line: int) -> str | None:
     """
     source = None
     is_own_document = True
-    for number in range(line - 2, -1, -1):
-        text = lines[number]
-        if text.startswith(_SOURCE):
-            source = text.removeprefix(_SOURCE).strip()
-        elif _MARKER.fullmatch(text):
+    for index_above in reversed(range(line - 1)):
+        text = lines[index_above]
+        if text.startswith(_SOURCE_COMMENT):
+            source = text.removeprefix(_SOURCE_COMMENT).strip()
+        elif _DOCUMENT_MARKER.fullmatch(text):
             if source is not None:
                 return source
             is_own_document = False

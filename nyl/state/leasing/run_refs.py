@@ -34,10 +34,10 @@ from nyl.state.storage.coordination import RefTips, RunLayout
 from nyl.state.storage.errors import contended, lease_lost
 from nyl.state.storage.writer import Committer
 
-_SAVES = 3
+_SAVE_ATTEMPTS = 3
 """Attempts to save results to the run ref after the lease is lost."""
 
-_TRIES = 5
+_RELEASE_ATTEMPTS = 5
 """Push attempts while this run's refs keep moving."""
 
 
@@ -209,8 +209,8 @@ class OwnRefs:
             is_marked_finished = self.position.run.state is RunState.FINISHED
             if is_marked_finished and tips.at(ref) == self.position.run_tip:
                 return True  # An earlier call has saved everything.
-        for _ in range(_SAVES):
-            self._keep_breaks(tips.at(ref))
+        for _ in range(_SAVE_ATTEMPTS):
+            self._copy_lease_breaks(tips.at(ref))
             finished = self.finish()
             result = self._access.push([RefUpdate(ref, new=finished.run_tip, expected=tips.at(ref))], "saved results")
             if not result.accepted:
@@ -220,7 +220,7 @@ class OwnRefs:
                 return True
         return False
 
-    def _keep_breaks(self, commit: str | None) -> None:
+    def _copy_lease_breaks(self, commit: str | None) -> None:
         """Copy `breaks` from the run record at `commit` into this run's record, so that the next push keeps them.
 
         If `nyl lease break` cannot be recorded because there is no state, `release_broken` stores it in that field.
@@ -306,7 +306,7 @@ class LeaseRelease:
         tips = self._grant.tips
         known_holds = dict(own.holds)
         sent_lease_commits = set[str | None]()
-        for _ in range(_TRIES):
+        for _ in range(_RELEASE_ATTEMPTS):
             # Usually None, which deletes the lease. A commit restores an unrecorded `nyl lease break` instead.
             new_lease_commit = lease_after(self._access, own.committer, own.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
@@ -326,7 +326,7 @@ class LeaseRelease:
                 keep_signals = True
             refusals = 0 if have_refs_moved else refusals + 1
             check_refusals(self._access, refusals, result)  # Raises if no other writer explains the failures.
-        raise contended(self._access.refs, _TRIES)
+        raise contended(self._access.refs, _RELEASE_ATTEMPTS)
 
     def _is_released(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
         """Check whether a push succeeded despite a lost response, or the next holder has already cleaned up."""

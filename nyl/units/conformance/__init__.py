@@ -68,7 +68,7 @@ def execution_problems(
     """Execute a unit that should succeed, repeat that in a cancelled run, and return the problems found."""
     trial = Trial(checkout, checkouts or {}, variables or {})
     _, problems = _check_execution(driver, unit, trial)
-    cancelled = trial.cancelled(lambda context: driver.execute(unit, context), (Succeeded, Failed, Uncertain))
+    cancelled = trial.cancelled(lambda context: driver.execute(unit, context), outcomes=(Succeeded, Failed, Uncertain))
     return (*problems, *cancelled)
 
 
@@ -112,7 +112,7 @@ def interruption_problems(
     checkout: Path,
     checkouts: Mapping[str, Path] | None = None,
     variables: Mapping[str, str] | None = None,
-    tried: Callable[[str, ToolFault], bool] = lambda _step, _mishap: True,
+    tried: Callable[[str, ToolFault], bool] = lambda _step, _fault: True,
 ) -> tuple[str, ...]:
     """Interrupt every tool call by timeout, cancellation, kill and start failure, and return the problems found.
 
@@ -166,8 +166,8 @@ def _inspection_problems(driver: Inspects, unit: ResolvedUnit, trial: Trial, app
             problems.append(f"returns Unknown after a successful execution: {outcome.reason}")
     problems += trial.cancelled(
         lambda context: driver.inspect(unit, context, no_receipt),
-        (Succeeded, NotApplied, Unknown),
-        " during inspect",
+        outcomes=(Succeeded, NotApplied, Unknown),
+        during=" during inspect",
     )
     return problems
 
@@ -182,24 +182,24 @@ def _verification_problems(driver: Verifies, unit: ResolvedUnit, trial: Trial, r
         case Failed():
             problems.append(f"failed to verify: {outcome.message}")
     problems += trial.cancelled(
-        lambda context: driver.verify(unit, context, receipt), (Verified, Failed), " during verify"
+        lambda context: driver.verify(unit, context, receipt), outcomes=(Verified, Failed), during=" during verify"
     )
     return problems
 
 
 def _teardown_problems(driver: TearsDown, unit: ResolvedUnit, trial: Trial, receipt: ReceiptFacts) -> list[str]:
-    order = TeardownOrder()
+    options = TeardownOrder()
     problems = trial.cancelled(
-        lambda context: driver.teardown(unit, context, receipt, order),
-        (Removed, Waiting, Failed, Uncertain),
-        " during teardown",
+        lambda context: driver.teardown(unit, context, receipt, options),
+        outcomes=(Removed, Waiting, Failed, Uncertain),
+        during=" during teardown",
     )
-    outcome, new_problems = _check_teardown(driver, unit, trial, receipt, order)
+    outcome, new_problems = _check_teardown(driver, unit, trial, receipt, options)
     problems += new_problems
     if isinstance(outcome, Waiting):
         return problems + _wait_problems(driver, unit, trial, receipt, outcome)
     if isinstance(outcome, Removed) and driver.teardown_recovery(unit.spec) is RecoveryPolicy.CONVERGE:
-        repeated, _ = _check_teardown(driver, unit, trial, receipt, order)
+        repeated, _ = _check_teardown(driver, unit, trial, receipt, options)
         if not isinstance(repeated, Removed):
             problems.append(f"has teardown recovery policy converge, but a second teardown returns {repeated!r}")
     return problems
@@ -212,22 +212,22 @@ def _wait_problems(
     outcome, problems = _check_teardown(driver, unit, trial, receipt, TeardownOrder(waiting.progress))
     if not isinstance(outcome, Waiting):
         return problems
-    orders = {
+    ways_to_end_wait = {
         "confirm_removed": TeardownOrder(outcome.progress, confirm_removed=True),
         "allow_incomplete": TeardownOrder(outcome.progress, allow_incomplete=True),
     }
-    for option, order in orders.items():
-        final, new_problems = _check_teardown(driver, unit, trial, receipt, order)
+    for flag, options in ways_to_end_wait.items():
+        final, new_problems = _check_teardown(driver, unit, trial, receipt, options)
         problems += new_problems
         if isinstance(final, Waiting):
-            problems.append(f"returns Waiting although {option} is set")
+            problems.append(f"returns Waiting although {flag} is set")
     return problems
 
 
 def _check_teardown(
-    driver: TearsDown, unit: ResolvedUnit, trial: Trial, receipt: ReceiptFacts, order: TeardownOrder
+    driver: TearsDown, unit: ResolvedUnit, trial: Trial, receipt: ReceiptFacts, options: TeardownOrder
 ) -> tuple[TeardownOutcome, list[str]]:
-    outcome, problems = trial.run(lambda context: tear_down(driver, unit, context, receipt, order))
+    outcome, problems = trial.run(lambda context: tear_down(driver, unit, context, receipt, options))
     match outcome:
         case Failed():
             problems.append(f"failed to tear down: {outcome.message}")
