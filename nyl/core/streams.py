@@ -40,6 +40,7 @@ def kept_stdout() -> Iterator[None]:
     duplicate = _duplicate_stdout(original)
     _kept.append(duplicate or _stdout())
     try:
+        # Subprocesses write to descriptor 1 and Python code to `sys.stdout`, so redirect both.
         if duplicate is not None:
             os.dup2(2, 1)
         with redirect_stdout(sys.stderr):
@@ -54,6 +55,7 @@ def kept_stdout() -> Iterator[None]:
 
 
 def _duplicate_stdout(stream: TextIO | None) -> TextIO | None:
+    """Open another stream to the target of descriptor 1. Return None if `stream` does not use that descriptor."""
     try:
         if stream is None or stream.fileno() != 1:
             return None

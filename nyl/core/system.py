@@ -1,6 +1,8 @@
 """Access the operating system: the process context, atomic writes, file locks and memory.
 
 A lock excludes other processes and threads. The kernel releases it when its holder exits.
+
+A `Spool` limits the memory that texts such as Terraform plans use, by moving them to a temporary file.
 """
 
 import fcntl
@@ -96,6 +98,7 @@ def file_lock(
             while check and not try_lock(descriptor):
                 check()
                 time.sleep(_POLL_SECONDS)
+            # Without `check`, this call does the waiting. With it, the loop has taken the lock already.
             fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
     finally:
@@ -113,7 +116,7 @@ def try_lock(descriptor: int) -> bool:
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """Pause collection to avoid repeated scans while many long-lived objects are allocated."""
+    """Pause garbage collection to avoid repeated scans while many long-lived objects are allocated."""
     enabled = gc.isenabled()
     gc.disable()
     try:
@@ -145,7 +148,10 @@ class Spool:
         return descriptor
 
     def store(self, text: str) -> str | SpooledText:
-        """Store a text that is already masked. It stays in memory if it fits or the file cannot be written."""
+        """Move a text to the file, or return it unchanged if it fits in memory or the file cannot be written.
+
+        The caller must have masked the text's secrets.
+        """
         data = text.encode()
         with self._lock:
             if len(data) <= self._free_memory:

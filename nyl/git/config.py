@@ -14,7 +14,9 @@ _LOCAL_SCOPES = ("local", "worktree")
 _INVALID_IN_IDENTITY = re.compile(r"[<>\n\x00]")
 _IDENTITY = re.compile(r"\s*([^<>\n\x00]*[^<>\s\x00])\s*<([^<>\s\x00]+)>\s*")
 
+# Git's scp-like syntax, such as `git@example.com:org/repo.git`. The groups are the host and the path.
 _SCP = re.compile(r"(?:[^@/]+@)?(\[[^]]+\]|[^:/\[]+):(?!//)(.*)", re.DOTALL)
+# The `:secret` in `ssh://user:secret@example.com/repo`.
 _PASSWORD = re.compile(r"(?<=[^/@]):[^/@]*(?=@)")
 _DEFAULT_PORTS = {"https": 443, "http": 80, "ssh": 22, "git": 9418}
 _UNQUOTED = "/~@:!$&'()*+,;="
@@ -98,7 +100,8 @@ def parse_config(listing: bytes) -> GitConfig:
 def shared_url(url: str) -> str:
     """Return a credential-free URL that is the same in every clone, for use in published files.
 
-    SSH and HTTPS URLs become HTTPS with `.git`. URLs with a custom port or no HTTPS equivalent keep their form.
+    `git@example.com:org/repo` and `https://user@example.com/org/repo` both become `https://example.com/org/repo.git`.
+    URLs with a custom port or no HTTPS equivalent keep their form.
     """
     scheme, separator, rest = url.partition("://")
     if not separator:
@@ -113,7 +116,10 @@ def shared_url(url: str) -> str:
 
 
 def comparable_url(url: str) -> str:
-    """Return a comparison key that ignores scheme, user, default port, host case, a trailing slash and `.git`."""
+    """Return a comparison key that ignores scheme, user, default port, host case, a trailing slash and `.git`.
+
+    For example, `git@Example.com:org/repo.git` becomes `example.com/org/repo`.
+    """
     if "://" in url:
         scheme, _, rest = url.partition("://")
         if scheme.lower() == "file":
@@ -139,6 +145,7 @@ def is_relative(url: str) -> bool:
 
 
 def _canonical_name(name: str) -> str:
+    """Lowercase a name as Git lists it: `Remote.Origin.URL` becomes `remote.Origin.url`."""
     section, _, rest = name.partition(".")
     subsection, dot, variable = rest.rpartition(".")
     return f"{section.lower()}.{subsection}{dot}{variable.lower()}"
@@ -167,7 +174,7 @@ def _comparable_remote(url: str, scheme: str) -> str:
     parts = urlsplit(url)
     port = f":{parts.port}" if parts.port not in (None, _DEFAULT_PORTS.get(scheme)) else ""
     host = (parts.hostname or "").lower()
-    if ":" in host:
+    if ":" in host:  # an IPv6 address
         host = f"[{host}]"
     path = _comparable_path(unquote(parts.path)).lstrip("/")
     return f"{host}{port}/{path}"

@@ -282,6 +282,7 @@ class _StateMove:
 
 
 def _place(store: StateStore) -> dict[str, str]:
+    """Return a state's location together with its repository, for markers, events and reports."""
     location = location_record(store.access)
     return {"repository": store.access.remote.description, **location}
 
@@ -289,7 +290,7 @@ def _place(store: StateStore) -> dict[str, str]:
 def _check_no_evidence(snapshot: StateSnapshot, units: Collection[str]) -> None:
     """Raise NYL-MOVE-INVALID if an uncertain unit has checkpoints, which cannot leave their environment.
 
-    `snapshot.evidence` has the dead runs that are kept so that `nyl recover --accept` can use their checkpoints.
+    The *evidence* consists of the dead runs that are kept so that `nyl recover --accept` can use their checkpoints.
     """
     name = snapshot.environment
     for unit in units:
@@ -348,7 +349,7 @@ class _UnitMove(Struct, frozen=True):
     def transfer(self, old_state: StateSnapshot, _: Actor) -> StateChange:
         """Copy the units to the new state, and return the change that removes them from the old one."""
         environments = dict.fromkeys(self.units, self.operation.environment)
-        # `renamed` is the old state, with the new environment in the moving units and in the dependencies on them.
+        # In a copy of the old state, name the new environment in the moving units and in the dependencies on them.
         renamed = Renaming(old_state.environment, environments=environments).snapshot(old_state)
         # Write the new state under its own lease, while the old state's lease is still held.
         operate_on(self.workspace, self.new_store, self.operation, partial(self._receive, old_state, renamed))
@@ -375,10 +376,11 @@ class _UnitMove(Struct, frozen=True):
     def _receive(
         self, old_state: StateSnapshot, renamed: StateSnapshot, new_state: StateSnapshot, _: Actor
     ) -> StateChange:
-        """Return the change that adds the units to the new state. For `moved`, see `transfer`."""
+        """Return the change that adds the units of `renamed` to the new state."""
         self._check(old_state, new_state)
-        # The new environment may already have tried to deploy a unit of the same name. The moved unit replaces that
-        # record, and takes over its hold. It also takes over its failure, unless both have the same execution key.
+        # Suppose that `db` has already run in the new environment, and failed. The moved `db` replaces that record, and
+        # takes over its hold and its failure. A failure with the same execution key is dropped, because it usually
+        # means only that the resources already existed.
         incoming = with_replaced_attempts(renamed, new_state, self.units)
         desired = {}
         for unit in self.units:

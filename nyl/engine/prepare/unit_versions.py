@@ -54,6 +54,8 @@ class UnitVersions:
         self._workspace = workspace
         self._environment = environment
         self._environment_names = (environment, *sorted(other_names))
+        # These cached methods are called like any other: `units_at(commit)`, `version(name, commit)` and
+        # `whole_tree(commit)`. Their docstrings are on the private methods below.
         self.units_at = cache(self._units_at)
         self._units_with_derived = cache(self._derive_dependencies)
         self.version = cache(self._version)

@@ -13,6 +13,7 @@ To remove `pr-7`, `removal/preview_teardowns.py` asks these questions. The last 
 
 1. Which documents may have created resources? See `teardown_candidates`.
 2. Would a document's teardown delete the resources of `dev`? If `owner_of` finds such an owner, it is skipped.
+   `may_have_owner` is a cheaper test that comes first.
 3. Did a failed execution change the teardown without mentioning `pr-7`? If so (`may_be_foreign`), it is skipped too.
 4. Could a skipped teardown be needed after all? If so (`may_be_own`), nyl keeps the preview and asks the user.
 """
@@ -62,6 +63,7 @@ class Teardown(Struct, frozen=True):
     """The text that shows which resources a preview's Command would delete: its spec, and its steps' files."""
 
     unit: DeployedScript
+    """The preview's Command, with the document whose teardown is in question."""
     command_lines: tuple[str, ...] = ()
     """The lines that may read a variable, from the files that `command` uses, such as `./up.sh`."""
     teardown_lines: tuple[str, ...] = ()
@@ -162,8 +164,9 @@ def owner_of(teardown: Teardown, declared: Iterable[DeployedScript]) -> UnitAddr
 
 
 def may_be_own(teardown: Teardown) -> bool:
-    """Return whether a Command's steps mention a variable that may give the preview its own resources.
+    """Return whether a teardown that would be skipped may delete the preview's own resources after all.
 
+    That is so if a step mentions a variable whose value can differ in the preview, such as NYL_ENVIRONMENT.
     The variable may be only a tag or a credential, so this is a reason to ask the user, and never a reason to delete.
     """
     spec = teardown.unit.document.resolved_spec
@@ -190,9 +193,10 @@ def adds_own_claim(corrected: DesiredUnit, recorded: DesiredUnit) -> bool:
 
 
 def may_be_foreign(failed: Teardown, recorded: DesiredUnit) -> bool:
-    """Return whether a failed execution has a new teardown that does not mention the preview's name.
+    """Return whether a failed execution's teardown may delete resources that are not the preview's.
 
-    Such an execution often fails because it names resources that already exist, and that the preview does not own.
+    That is so if its teardown inputs are new and do not mention the preview's name. Such an execution often fails
+    because it names resources that already exist.
     """
     document = failed.unit.document
     is_changed = teardown_inputs(document.resolved_spec) != teardown_inputs(recorded.resolved_spec)

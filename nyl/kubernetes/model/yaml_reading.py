@@ -25,10 +25,13 @@ _NULLS_AND_BOOLEANS: dict[str, Any] = {
     **dict.fromkeys(("n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"), False),
 }
 _NUMBER_STARTS = frozenset("0123456789+-.")
+# A sign, then one group for each of `_BASES`: `0b11`, `0644` or `0o644`, `0xFF`, and `42`.
 _INTEGER = re.compile(r"([-+]?)(?:0[bB]([01]+)|0[oO]?([0-7]+)|0[xX]([0-9a-fA-F]+)|(0|[1-9][0-9]*))", re.ASCII)
 _BASES = (2, 8, 16, 10)
+# The groups of `-1.5e+3` are the sign, the whole part, the fraction, the exponent's sign and the exponent.
 _FLOAT = re.compile(r"([-+]?)([0-9]*)(?:\.([0-9]*))?(?:[eE]([-+]?)([0-9]+))?", re.ASCII)
 _NOT_FINITE = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
+# Floats that YAML 1.1 and 1.2 both accept, such as `1.0e+3` but not `1e3`.
 _PORTABLE_FLOAT = re.compile(r"(?:-?[0-9]+\.[0-9]*|\.[0-9]+)(?:[eE][-+][0-9]+)?", re.ASCII)
 _MAX_DIGITS = 1_000
 _TAG_PREFIX = "tag:yaml.org,2002:"
@@ -106,7 +109,7 @@ def strings_in(value: Any) -> Iterator[str]:
 class KubectlRules:
     """kubectl's scalar rules. Numbers keep their exact value, and floats their source text."""
 
-    merges = True
+    merges = True  # supports the merge key `<<`
 
     def plain(self, text: str) -> Any:
         """Parse a plain scalar. Raises ScalarRefused for NaN, infinities and overly long numbers."""
@@ -139,6 +142,7 @@ class KubectlRules:
 
 
 def _number(text: str) -> Any:
+    """Parse a scalar that starts like a number. Text such as `1.2.3` stays a string."""
     if text.isdecimal() and text.isascii() and text[0] != "0" and len(text) < _MAX_DIGITS:
         return int(text)
     # Underscores are ignored unless the number starts with a dot.
@@ -162,6 +166,7 @@ def _number(text: str) -> Any:
 
 
 def _float(text: str, parsed: re.Match[str]) -> float:
+    """Return a float, or a `WrittenFloat` that keeps its spelling if nyl would write the value differently."""
     if not _PORTABLE_FLOAT.fullmatch(text):
         # Use the closest spelling that both YAML 1.1 and 1.2 parse as a number.
         sign, whole, fraction, exponent_sign, exponent = parsed.groups()
@@ -172,7 +177,10 @@ def _float(text: str, parsed: re.Match[str]) -> float:
 
 
 def _float_key(value: float) -> str:
-    """Format a float key like Go's `g` format: the shortest single-precision representation."""
+    """Format a float key like Go's `g` format, with the fewest digits that identify its single-precision value.
+
+    Only exponents from -4 to 5 are written out: `100000.0` becomes `100000`, and `1000000.0` becomes `1e+06`.
+    """
     single = _to_float32(value)
     shortest_first = (f"{single:.{digits}e}" for digits in range(17))
     shortest = next(text for text in shortest_first if _to_float32(float(text)) == single)
@@ -199,6 +207,7 @@ def _binary(text: str) -> str:
 
 
 def _objects(value: Any, location: Location) -> Iterator[dict[str, Any]]:
+    """Validate a document, and yield its object or, for a list such as `List` or `ConfigMapList`, its items."""
     _check(value, location)
     kind = value["kind"]
     items = value.get("items")
@@ -240,9 +249,9 @@ def _check(value: Any, location: Location) -> None:
 
 
 def _helm_source(lines: list[str], line: int) -> str | None:
-    """Find Helm's source comment for the content at `line`.
+    """Find Helm's source comment by searching upwards from `line`, the document's one-based first line.
 
-    The comment can be in an empty document above it, as when a CRD's file starts with a license and a marker.
+    The comment can be in an empty document above it, as when a CRD's file starts with a license and `---`.
     """
     source = None
     is_own_document = True

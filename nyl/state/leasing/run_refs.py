@@ -9,6 +9,9 @@ run has finished `db` and wants to start `app`:
 3. Otherwise it fetches and calls `catch_up`, which finds out what happened: only the response was lost, a new hold has
    arrived, or the run has lost its lease.
 
+A position has two commits for the run ref. `run_tip` is the last one that this run wrote, and the parent of the next.
+`run_commit` is the one on the remote, which the next push expects. It is None if the ref does not exist there.
+
 When the run ends, `LeaseRelease` releases the lease, and deletes the other refs or leaves them for the next run to
 import.
 """
@@ -133,7 +136,8 @@ class OwnRefs:
     def adopt(self, position: Position, recorded: bool = True) -> None:
         """Move to the position of a push that succeeded, and treat the pending results as pushed.
 
-        Pass False for `recorded` if the push added nothing for a later run to import, as with a transition commit.
+        `recorded` is whether this push added something for a later run to import, which a transition commit does not.
+        If it is true, the property `recorded` is true from then on.
         """
         self.position = position
         self._has_pushed_progress = self._has_pushed_progress or recorded
@@ -221,9 +225,10 @@ class OwnRefs:
         return False
 
     def _copy_lease_breaks(self, commit: str | None) -> None:
-        """Copy `breaks` from the run record at `commit` into this run's record, so that the next push keeps them.
+        """Copy the field `breaks` from the run record at `commit`, so that this run's next push does not erase it.
 
-        If `nyl lease break` cannot be recorded because there is no state, `release_broken` stores it in that field.
+        Suppose that a person ends this run's lease with `nyl lease break`, and there is no state to record that in.
+        When the broken lease is released, the event is noted in `breaks` on the run ref, for a later import to record.
         """
         if commit is None or commit == self.position.run_tip:
             return
@@ -307,7 +312,8 @@ class LeaseRelease:
         known_holds = dict(own.holds)
         sent_lease_commits = set[str | None]()
         for _ in range(_RELEASE_ATTEMPTS):
-            # Usually None, which deletes the lease. A commit restores an unrecorded `nyl lease break` instead.
+            # Usually None, which deletes the lease. If this run took over a broken lease and has not recorded that in
+            # the state, the result is a commit that restores the broken lease, so that the next run records it.
             new_lease_commit = lease_after(self._access, own.committer, own.position, self._grant.runs)
             sent_lease_commits.add(new_lease_commit)
             updates = self._own_updates(new_lease_commit, new_run_commit, keep_signals) + self.consumed.updates(tips)

@@ -149,8 +149,8 @@ class RejectedVersion(Document, frozen=True):
 class RollbackSummary(Document, frozen=True):
     """A cache of the versions that a path's rollbacks have rejected, newest first.
 
-    A renamed path continues the records of its old name, so removed paths from the same source count too. The summary
-    is therefore valid only while `source` and `paths` are unchanged.
+    If the path `release` is renamed to `ship`, the rollbacks recorded under `release` still count. The summary thus
+    includes the removed paths from the same source, and is valid only while `source` and `paths` are unchanged.
     """
 
     sequence: int

@@ -5,6 +5,8 @@ A fix such as `Sentence("run ", command("recover", "dev"))` keeps the command as
 
 The errors about lost history compare `seen`, a state ref's commit when this clone last saw it, with `now`, its commit
 on the remote. Where several refs are involved, both are mappings by ref, and `now` omits the deleted refs.
+
+In the lease errors, `claim` says which run has the lease and whether it is alive. It is unrelated to a unit's claims.
 """
 
 import shlex
@@ -155,7 +157,7 @@ class LeaseUnavailable(NylError):
 
 @renamed(sighting="tips")
 def lease_unavailable(tips: RefTips, claim: LeaseAssessment, waited: timedelta | None = None) -> LeaseUnavailable:
-    """Return the error for an unavailable lease. `claim` says which run is in the way, and why."""
+    """Return the error for an unavailable lease. `waited` is how long this run has waited for it."""
     refs = tips.refs
     environment = refs.environment
     holder = claim.holder

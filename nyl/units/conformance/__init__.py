@@ -1,12 +1,17 @@
 """The conformance suite for built-in and third-party drivers. Each function returns the problems that it finds.
 
-assert driver_problems(MyDriver(), [{"size": 1}]) == ()
+unit = ResolvedUnit("dev", "disk", "MyKind", {"size": 1}, {}, timedelta(minutes=1))
+assert driver_problems(MyDriver(), [unit.spec]) == ()
 assert execution_problems(MyDriver(), unit, tmp_path) == ()
 assert aftercare_problems(MyDriver(), unit, tmp_path) == ()
 assert interruption_problems(MyDriver(), unit, tmp_path) == ()
 assert secret_problems(MyDriver(), unit, tmp_path, {"TOKEN": "not-for-everyone"}) == ()
 
-`checkouts` maps source field pointers to directories. `variables` are set in addition to PATH, HOME and LANG.
+The functions that run a unit share these parameters:
+
+* `checkout` is the project directory with the unit's files, here `tmp_path`.
+* `checkouts` has a directory for each spec field that refers to files, by JSON pointer, as in `{"/source": path}`.
+* `variables` are environment variables that are set in addition to PATH, HOME and LANG.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -81,10 +86,12 @@ def aftercare_problems(
 ) -> tuple[str, ...]:
     """Plan, execute, inspect, verify and tear down a unit, as far as supported, and return the problems found.
 
-    A plan must be repeatable and leave the checkout unchanged. A driver with digests must not apply an unapproved
-    change, and one that supports policies must provide each plan's JSON document. After the execution, inspection must
-    find the same outputs and verification no drift. A waiting teardown is resumed, and a converging one is repeated.
-    Each operation is also called in a cancelled run.
+    * A plan must be repeatable and leave the checkout unchanged. A driver with change digests must not apply an
+      unapproved change, and a driver that supports policies must provide each plan's JSON document.
+    * After the execution, an inspection must find the same outputs, and a verification must find no drift.
+    * A teardown that returns `Waiting` is resumed. With the recovery policy CONVERGE, a second teardown must succeed.
+
+    The operations are also called in a cancelled run, where they must still return an outcome.
     """
     trial = Trial(checkout, checkouts or {}, variables or {})
     capabilities = driver.capabilities(unit.spec)
@@ -119,8 +126,8 @@ def interruption_problems(
     The driver must not report success, a plan or the absence of drift, and its recovery policy must work. Success is
     accepted if verification confirms it, as when only a cleanup tool was interrupted.
 
-    The unit is executed and torn down many times, each in a new copy of its checkout. For slow tools, use `tried` to
-    select combinations of step (such as `execute`) and fault.
+    The unit is executed and torn down many times, each in a new copy of its checkout. For slow tools, select fewer
+    combinations of step and fault with `tried`, as in `tried=lambda step, fault: step == "execute"`.
     """
     return tuple(check_interruptions(driver, unit, Trial(checkout, checkouts or {}, variables or {}), tried))
 
