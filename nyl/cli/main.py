@@ -61,18 +61,18 @@ def _command(words: list[str]) -> int:
     from nyl.cli.root import root
     from nyl.cli.signals import ignore_signals
 
-    _prepare()
+    _prepare_process()
     if "_NYL_COMPLETE" in os.environ:  # noqa: TID251 -- click reads it there too
         from nyl.cli.completion import register_shells
 
         register_shells()
     result = root.main(args=words, prog_name="nyl", standalone_mode=False)
     ignore_signals()
-    _flush()
+    _flush_stdout()
     return int(result or 0)
 
 
-def _prepare() -> None:
+def _prepare_process() -> None:
     import gc
 
     from nyl.core.streams import prepare_streams
@@ -83,7 +83,7 @@ def _prepare() -> None:
     prepare_streams()
 
 
-def _flush() -> None:
+def _flush_stdout() -> None:
     from nyl.core.streams import write_out
 
     write_out("")
@@ -109,10 +109,10 @@ def _fail(error: BaseException, words: list[str]) -> int:
     from nyl.engine.model.results import Report
 
     report = Report(report_kind(words), diagnostics=diagnose(error, words), operation=operation_name(words))
-    return int(emit(report, Form.JSON if wants_json(words) else Form.TEXT, _targets(words)))
+    return int(emit(report, Form.JSON if wants_json(words) else Form.TEXT, _report_files(words)))
 
 
-def _targets(words: list[str]) -> "list[Target]":
+def _report_files(words: list[str]) -> "list[Target]":
     """Return the valid `--report` files of an invalid command line."""
     from contextlib import suppress
 

@@ -99,22 +99,18 @@ def deciding_exit(inputs: ActionInputs, step: StepReport, environ: Mapping[str, 
     """Return the report's exit code, corrected for a superseded step and for a plan that policies have denied."""
     if step.superseded:
         return Exit.OK
-    # The reconcile after this plan must still start, to record the denials and to deploy the other units.
-    if _only_policies_fail_deployment_plan(inputs, step, environ):
-        return Exit.WAITING
+    error_codes = {problem.code for problem in step.report.diagnostics if problem.severity is Severity.ERROR}
+    # --fail-on-leaving fails a plan without an error diagnostic, so the denials may then not be the only cause.
+    may_have_other_cause = "--fail-on-leaving" in inputs.arguments
+    if error_codes == {Code.POLICY_DENIED} and _plans_deployment(inputs, environ) and not may_have_other_cause:
+        return Exit.WAITING  # The reconcile must still start, to record the denials and to deploy the other units.
     return step.exit
 
 
-def _only_policies_fail_deployment_plan(inputs: ActionInputs, step: StepReport, environ: Mapping[str, str]) -> bool:
-    """Return whether the step plans a deployment, and fails only because policies have denied changes."""
-    error_codes = {problem.code for problem in step.report.diagnostics if problem.severity is Severity.ERROR}
-    if error_codes != {Code.POLICY_DENIED}:
-        return False
+def _plans_deployment(inputs: ActionInputs, environ: Mapping[str, str]) -> bool:
+    """Return whether the step makes a plan that a later job applies, unlike the plan of a pull request."""
     context = ActionsContext.from_environ(environ)
     if context is None or context.event not in (PUSH, WORKFLOW_DISPATCH):
-        return False
-    # This option fails a plan without an error diagnostic, so the denials may not be the only cause.
-    if "--fail-on-leaving" in inputs.arguments:
         return False
     # The input `plan-only` means that no job applies the plan.
     if inputs.operation is not Operation.PLAN or inputs.plan_only:
@@ -153,8 +149,8 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
 
     reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
     # The step does not start a reconcile if its branch has moved, so the report is then empty.
-    is_plan_or_unstarted = inputs.operation is Operation.PLAN or not step.report.environments
-    if reason is None and is_plan_or_unstarted:
+    has_deployed_nothing = inputs.operation is Operation.PLAN or not step.report.environments
+    if reason is None and has_deployed_nothing:
         reason = moved_branch_reason(inputs, process)
     if reason is None:
         return step

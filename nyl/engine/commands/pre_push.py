@@ -70,9 +70,9 @@ class DeclaredStates:
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
         """Return the distinct state refs that the trees declare."""
-        return tuple(dict.fromkeys(refs for tree in declaring for refs in self._of(tree)))
+        return tuple(dict.fromkeys(refs for tree in declaring for refs in self._refs_declared_in(tree)))
 
-    def _of(self, declaring: DeclaringTree) -> Iterator[StateRefs]:
+    def _refs_declared_in(self, declaring: DeclaringTree) -> Iterator[StateRefs]:
         try:
             if self._has_custom_refs(declaring.tree):
                 for environment in declaring.discovery.environments(declaring.tree, declaring.config):
@@ -219,7 +219,7 @@ class PushedTrees:
 
     def remembered(self, pushed: PushedRef) -> Iterator[str]:
         """Yield the commits that the remote last had on the pushed ref, the current branch and its default branch."""
-        branches = [pushed.ref.removeprefix(_BRANCHES), *self._checked_out, "HEAD"]
+        branches = [pushed.ref.removeprefix(_BRANCHES), *self._current_branch, "HEAD"]
         tracking_refs = [f"refs/remotes/{self._remote}/{branch}" for branch in branches]
         for revision in (pushed.old or "", *tracking_refs):
             if commit := self.objects.resolve(revision):
@@ -232,7 +232,7 @@ class PushedTrees:
         return CommitTree(self.objects, commit, "", self._listing(commit)) if commit else None
 
     @cached_property
-    def _checked_out(self) -> tuple[str, ...]:
+    def _current_branch(self) -> tuple[str, ...]:
         """The name of the current branch, or no name if HEAD is detached."""
         text = (self.repository.git_dir / "HEAD").read_text(errors="replace").strip()
         branch = text.removeprefix(_SYMBOLIC + _BRANCHES)
@@ -282,7 +282,8 @@ class _PushCheck:
                 continue
             for tree in self._trees.projects(commit):
                 project = found.setdefault((tree.commit, tree.project_folder), _PushedProject(tree))
-                if self._trees.brings(pushed, tree):
+                changes_project = self._trees.brings(pushed, tree)
+                if changes_project:
                     project.refs.append(pushed.ref)
         return list(found.values())
 
@@ -353,13 +354,13 @@ class _PushCheck:
         remote_commits: list[str] = []
         for pushed in self._push.refs:
             remote_commits += self._trees.remembered(pushed)
-        projects = list(self._with_loaders(self._working_tree_projects()))
+        projects = list(self._declaring_trees(self._working_tree_projects()))
         for commit in dict.fromkeys(remote_commits):
-            projects += self._with_loaders(self._trees.projects(commit))
+            projects += self._declaring_trees(self._trees.projects(commit))
         declared = DeclaredStates().of(projects)
         return tuple(refs for refs in declared if may_store_state_at(refs, self._push.url))
 
-    def _with_loaders(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
+    def _declaring_trees(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
         for tree in trees:
             config = self._working_tree_config(tree.project_folder) or ProjectConfig()
             yield DeclaringTree(tree, config, self._discovery(tree.project_folder))

@@ -119,7 +119,7 @@ class _Graph:
 
     def with_declared_order(self, unit: ProposedUnit) -> ProposedUnit:
         """Add the order from `atlantis.yaml`, which is `unit.after`. Return the unit with the accepted entries."""
-        accepted, reviews = self._add(unit, unit.after, reports_unavailable=True)
+        accepted, reviews = self._add(unit, unit.after, reports_missing=True)
         return replace(with_reviews(unit, reviews), after=accepted)
 
     def with_state_dependencies(self, unit: ProposedUnit, owners: _Owners) -> ProposedUnit:
@@ -138,32 +138,32 @@ class _Graph:
                     reviews.append(AdoptionProblem(problem, fix, location=location))
         # `depends_on` is one list for all of the unit's environments, so it has only the producers that they share.
         producers = sorted(environments_by_producer.keys() - {unit.name})
-        shared = [name for name in producers if environments_by_producer[name] == set(unit.instances)]
+        common = [name for name in producers if environments_by_producer[name] == set(unit.instances)]
         # An unavailable producer needs no review, because nyl derives the dependency once that unit exists.
-        accepted, omission_reviews = self._add(unit, shared, reports_unavailable=False)
+        accepted, omission_reviews = self._add(unit, common, reports_missing=False)
         return replace(with_reviews(unit, (*reviews, *omission_reviews)), depends_on=accepted)
 
     def _add(
-        self, unit: ProposedUnit, producers: Iterable[str], *, reports_unavailable: bool
+        self, unit: ProposedUnit, producers: Iterable[str], *, reports_missing: bool
     ) -> tuple[tuple[str, ...], list[AdoptionProblem]]:
         """Add a unit's dependencies to `needs`. Return the producers that were added, and reviews about the others."""
         accepted = []
         reviews = []
         for producer in producers:
-            edges = {f"{environment}/{unit.name}": _absolute(producer, environment) for environment in unit.instances}
-            extended_needs = {**self.needs, **{node: self.needs[node] | {needed} for node, needed in edges.items()}}
-            if cycle := _cycle_in(extended_needs, edges):
+            new_needs = {f"{name}/{unit.name}": _absolute(producer, name) for name in unit.instances}
+            extended = {**self.needs, **{node: self.needs[node] | {needed} for node, needed in new_needs.items()}}
+            if cycle := _cycle_in(extended, consumer=next(iter(new_needs), "")):
                 problem = f"The dependency on {producer} was omitted to avoid the cycle {' → '.join(cycle)}."
                 reviews.append(AdoptionProblem(problem, "check the order of these units in spec.dependsOn"))
-            elif all(self._is_available(needed, unit) for needed in edges.values()):
-                self.needs = extended_needs
+            elif all(self._may_depend_on(unit, needed) for needed in new_needs.values()):
+                self.needs = extended
                 accepted.append(producer)
-            elif reports_unavailable:
+            elif reports_missing:
                 problem = f"The dependency on {producer} was omitted, because that unit is not being generated."
                 reviews.append(AdoptionProblem(problem, "add it to spec.dependsOn once it exists"))
         return tuple(accepted), reviews
 
-    def _is_available(self, producer_node: str, consumer: ProposedUnit) -> bool:
+    def _may_depend_on(self, consumer: ProposedUnit, producer_node: str) -> bool:
         # A unit outside the -e or DIR of `nyl discover` is not enabled, so only another such unit may depend on it.
         if consumer.is_selected and producer_node in self._unselected:
             return False
@@ -178,10 +178,9 @@ def _producer_among(owners: Sequence[StateProducer], environment: str) -> str | 
     return str(owners[0]) if len(owners) == 1 else None
 
 
-def _cycle_in(needs: Mapping[str, set[str]], new_edges: Mapping[str, str]) -> Sequence[str]:
+def _cycle_in(needs: Mapping[str, set[str]], consumer: str) -> Sequence[str]:
     """Return a cycle of units, or else one of environments. It is empty if there is neither."""
     if cycle := cycle_of(needs):
-        consumer = next(iter(new_edges))
         return [_relative(node, consumer) for node in cycle]
     return cycle_of(_by_environment(needs))
 

@@ -102,16 +102,16 @@ def decide_policy(
     never had the Retain cannot cancel it. A later Teardown also replaces a policy that could not be rendered (None).
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
-    remaining = set[DeletionPolicy | None]()
+    protective = set[DeletionPolicy | None]()
     for commit, policy in (*newest.items(), *recorded):
         if policy is DeletionPolicy.TEARDOWN:
             continue
         is_superseded = any(inherited(commit, later) for later in teardown_commits)
         if not is_superseded:
-            remaining.add(policy)
-    if DeletionPolicy.RETAIN in remaining:
+            protective.add(policy)
+    if DeletionPolicy.RETAIN in protective:
         return DeletionPolicy.RETAIN
-    return None if remaining else DeletionPolicy.TEARDOWN
+    return None if protective else DeletionPolicy.TEARDOWN
 
 
 class RecordedKinds(Struct, frozen=True):
@@ -225,7 +225,8 @@ def can_change_policy(document: DesiredUnit) -> bool:
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
     has_incarnation = document.unit.uid is not None
-    return not is_permanent_tombstone and has_incarnation and not is_permitted(document)
+    is_final = is_permanent_tombstone or not has_incarnation or is_permitted(document)
+    return not is_final
 
 
 def spared_since(document: DesiredUnit) -> str | None:
@@ -249,12 +250,12 @@ def _search_back(
     """
     searched = list[str]()
     found = dict[str, Declaration]()
-    to_visit = {next(iter(graph))}
+    open_branches = {next(iter(graph))}
     ancestors_of_found = set[str]()
     for commit, parents in graph.items():
-        if not to_visit:
+        if not open_branches:
             break
-        to_visit.discard(commit)
+        open_branches.discard(commit)
         if commit in ancestors_of_found:
             ancestors_of_found.update(parents)
             continue
@@ -263,7 +264,7 @@ def _search_back(
             found[commit] = declaration
             ancestors_of_found.update(parents)
         else:
-            to_visit.update(parents)
+            open_branches.update(parents)
     return searched, found
 
 

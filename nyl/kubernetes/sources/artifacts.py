@@ -63,11 +63,11 @@ class CachedArtifacts:
     def __init__(self, folder: Path, *, offline: bool = False, refresh: bool = False) -> None:
         self._folder = folder
         self._offline = offline
-        self._refresh = refresh
+        self._ignores_cached = refresh and not offline
 
     def digest(self, key: str) -> str | None:
         """Return the cached digest, unless the artifact is to be refreshed."""
-        if not self._is_cacheable(key) or (self._refresh and not self._offline):
+        if not self._is_cacheable(key) or self._ignores_cached:
             return None
         try:
             with self._path(key).open("rb") as file:
@@ -80,7 +80,7 @@ class CachedArtifacts:
         if not self._is_cacheable(key):
             return fetch()
         path = self._path(key)
-        cached = _read(path) if not self._refresh or self._offline else None
+        cached = None if self._ignores_cached else _read_entry(path)
         if cached is not None:
             return cached
         if self._offline:
@@ -88,7 +88,7 @@ class CachedArtifacts:
             fix = "run the command once without --offline, or add it to the project with `nyl vendor`"
             raise NylError(Code.DOWNLOAD_FAILED, message, fix)
         data = fetch()
-        _write(path, data)
+        _write_entry(path, data)
         return data
 
     def _path(self, key: str) -> Path:
@@ -122,7 +122,7 @@ class GitFiles:
         self._project = project
         self._cache = cache
         self._offline = offline
-        self._lock = threading.Lock()
+        self._mutex = threading.Lock()
         self._remotes: dict[str, tuple[Remote, ObjectReader]] = {}
         self._trees: dict[tuple[str, str], CommitTree] = {}
 
@@ -131,10 +131,10 @@ class GitFiles:
 
         Raises NYL-SOURCE-MISSING, NYL-URL-REFUSED and NYL-REMOTE-UNAVAILABLE.
         """
-        with self._lock:
+        with self._mutex:
             key = (url, commit)
             if key not in self._trees:
-                self._trees[key] = self._read(url, commit, lock)
+                self._trees[key] = self._read_tree(url, commit, lock)
             return self._trees[key]
 
     def tagged(self, url: str, tag: str) -> str | None:
@@ -143,7 +143,7 @@ class GitFiles:
         Raises NYL-URL-REFUSED and NYL-REMOTE-UNAVAILABLE, or NYL-SOURCE-MISSING for a tag that is unknown offline.
         """
         ref = f"refs/tags/{tag}"
-        with self._lock:
+        with self._mutex:
             remote, reader = self._remote(url)
             if not self._offline:
                 oid = remote.fetch_depth(1, ref).get(ref)
@@ -156,11 +156,11 @@ class GitFiles:
 
     def close(self) -> None:
         """Stop the object readers. They restart on demand."""
-        with self._lock:
+        with self._mutex:
             for _, reader in self._remotes.values():
                 reader.close()
 
-    def _read(self, url: str, commit: str, lock: str) -> CommitTree:
+    def _read_tree(self, url: str, commit: str, lock: str) -> CommitTree:
         remote, reader = self._remote(url)
         if reader.resolve(commit) is None:
             if self._offline:
@@ -177,7 +177,7 @@ class GitFiles:
         return self._remotes[url]
 
 
-def _read(path: Path) -> bytes | None:
+def _read_entry(path: Path) -> bytes | None:
     try:
         content = path.read_bytes()
     except OSError:
@@ -187,7 +187,7 @@ def _read(path: Path) -> bytes | None:
     return data if hashlib.sha256(data).hexdigest().encode() == digest else None
 
 
-def _write(path: Path, data: bytes) -> None:
+def _write_entry(path: Path, data: bytes) -> None:
     """Write the digest and content atomically. Ignore failures, because the cache is optional."""
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -88,26 +88,27 @@ def local_ref_tips(repository: Repository, refs: StateRefs) -> RefTips:
 
 def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
     """Return the local work that is not in the remote commits `tips`. `access` is the remote's."""
-    local = local_ref_tips(access.repository, access.refs)
-    if not local.commits:
-        return LocalWork(local)
+    local_tips = local_ref_tips(access.repository, access.refs)
+    if not local_tips.commits:
+        return LocalWork(local_tips)
     ahead = {}
     for ref in access.refs.state:
-        local_tip = local.at(ref)
+        local_tip = local_tips.at(ref)
         remote_tip = tips.get(ref)
         if local_tip is None or local_tip == remote_tip:
             continue
         is_only_behind = remote_tip and is_ancestor(access.repository, local_tip, [remote_tip])
         if not is_only_behind:
             ahead[ref] = local_tip
-    if local.lease is None and not local.of_runs(RunRefKind.RUNS):
-        return LocalWork(local, ahead)
-    runs = access.coordination.runs(local, {})
-    lease = access.lease(local)
-    assessment = assess_lease(lease, runs, access.clock.now(), signalled=frozenset(local.of_runs(RunRefKind.SIGNALS)))
+    if local_tips.lease is None and not local_tips.of_runs(RunRefKind.RUNS):
+        return LocalWork(local_tips, ahead)
+    runs = access.coordination.runs(local_tips, {})
+    lease = access.lease(local_tips)
+    signalled_runs = frozenset(local_tips.of_runs(RunRefKind.SIGNALS))
+    assessment = assess_lease(lease, runs, access.clock.now(), signalled=signalled_runs)
     if assessment.status is not LeaseAvailability.HELD:
         runs = {run: runs[run] for run in assessment.dead_runs}
-    return LocalWork(local, ahead, claim=assessment, lease=lease, runs=runs)
+    return LocalWork(local_tips, ahead, claim=assessment, lease=lease, runs=runs)
 
 
 def check_published(access: StateAccess) -> None:
@@ -177,14 +178,14 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     """
     # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
     remote_tips = access.seen.newest_known_tips()
-    local_refs = EmbeddedRemote(access.repository)  # Its `push` updates the local repository's own refs.
+    own_repository = EmbeddedRemote(access.repository)  # Its `push` updates the local repository's own refs.
     work = local_work(access, remote_tips)
     # Private refs remember the local copy's tips. If they remained, the next --local run would report the reset as a
     # rewritten history. They are deleted even without work, because the local refs may have been deleted with Git.
-    seen_ref_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
+    marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
     if work.is_nothing:
-        local_refs.push(seen_ref_deletions)
+        own_repository.push(marker_deletions)
         return Dropped()
     local.check_movable()  # Raises if a state ref is checked out.
     commits = commits_beyond(access.repository, work.ahead, remote_tips)
@@ -196,7 +197,7 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     backup = RefUpdate(backup_ref, new=_write_backup(access, request, dropped_tips), expected=None)
     work_deletions = [RefUpdate(ref, new=None, expected=commit) for ref, commit in dropped_tips.items()]
     faults.point("before push of reset")
-    result = local_refs.push([backup, *work_deletions, *seen_ref_deletions])
+    result = own_repository.push([backup, *work_deletions, *marker_deletions])
     faults.point("after push of reset")
     if not result.accepted:
         raise push_refused(access.refs, result, local.remote.description)
@@ -307,14 +308,14 @@ def await_import(online: StateStore, request: "RunRequest", wait: timedelta | No
 def _push_under_lease(access: StateAccess, session: "Session") -> Published:
     snapshot = session.snapshot
     refs = access.refs
-    tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
-    work = local_work(access, tips)
-    is_fast_forward = all(is_ancestor(access.repository, tips[ref], [commit]) for ref, commit in work.ahead.items())
+    remote_tips = {refs.desired: snapshot.desired_commit, refs.observed: snapshot.observed_commit}
+    work = local_work(access, remote_tips)
+    is_fast_forward = all(is_ancestor(access.repository, remote_tips[ref], [tip]) for ref, tip in work.ahead.items())
     if not is_fast_forward:
-        return Published(tips, has_diverged=True)
+        return Published(remote_tips, has_diverged=True)
     if work.is_nothing:
-        return Published(tips)
-    return _push_work(access, work, RefTips(refs, tips))
+        return Published(remote_tips)
+    return _push_work(access, work, RefTips(refs, remote_tips))
 
 
 def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Published:
@@ -326,14 +327,14 @@ def _push_work(access: StateAccess, work: LocalWork, before: RefTips) -> Publish
     updates += run_updates(work)
     commits = tuple(commits_beyond(access.repository, work.ahead, before.commits))
     result = access.push(updates, "local work")
-    tips = {**before.commits, **work.ahead}
+    new_tips = {**before.commits, **work.ahead}
     if not result.accepted:
         # The push may have succeeded although its response was lost.
         after = access.look()
         if any(after.at(update.ref) != update.new for update in updates):
             raise push_refused(refs, result, access.remote.description)
     access.seen.remember(work.ahead)
-    return Published({ref: tips[ref] for ref in refs.state if ref in tips}, commits, runs)
+    return Published({ref: new_tips[ref] for ref in refs.state if ref in new_tips}, commits, runs)
 
 
 def run_updates(work: LocalWork) -> list[RefUpdate]:
@@ -360,10 +361,10 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:
     """Delete published local refs unless they moved or are checked out. Remaining copies are harmless."""
-    local_refs = EmbeddedRemote(access.repository)
-    checked_out = local_refs.checked_out(access.refs.state)
+    own_repository = EmbeddedRemote(access.repository)
+    checked_out = own_repository.checked_out(access.refs.state)
     updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in checked_out]
     try:
-        local_refs.push(updates)
+        own_repository.push(updates)
     except NylError:
         return

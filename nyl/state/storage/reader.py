@@ -55,7 +55,7 @@ _CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode())
 """Changes with nyl's version and with the documents' fields, which invalidates the states that are cached on disk."""
 
 _ENVIRONMENT_KEY = ""
-"""The result of `_key` for environment.yaml, which has neither a unit nor a name."""
+"""The result of `_section_key` for environment.yaml, which has neither a unit nor a name."""
 OBSERVATION_SEPARATOR = "\0"
 """Separates an observation's type from its unit. It cannot occur in a name."""
 ROLES_OF = {
@@ -104,7 +104,7 @@ class StoredFile(Struct, frozen=True):
 
 Tree = Mapping[str, TreeEntry]
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
-"""A state's files by role and by the name from `_key`."""
+"""A state's files by role and by the name from `_section_key`."""
 
 
 class StateDocuments(Struct, frozen=True):
@@ -169,12 +169,12 @@ class DocumentReader:
     ) -> None:
         self._objects = objects
         self._secrets = _SecretCollector(set() if secrets is None else secrets)
-        self._plain_data_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
+        self._parsed_yaml_cache = CacheTable[dict[str, Any]](cache, "state", 1, dict[str, Any])
         self._environment = environment
         self._paths = paths
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
-        self._from_run_refs: dict[int, object] = {}
+        self._already_decoded: dict[int, object] = {}
         """The documents that `units` has read, by `id`. `_with_written` can cache them as they are."""
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
@@ -236,7 +236,7 @@ class DocumentReader:
         blobs = {name: files[name].blob for name in written}
         as_read: dict[str, _T] = {}
         for name, document in written.items():
-            if id(document) in self._from_run_refs:
+            if id(document) in self._already_decoded:
                 as_read[name] = document
             else:
                 # Encode and decode the document without YAML, so that this run sees it as other readers do.
@@ -265,8 +265,8 @@ class DocumentReader:
 
     def _read_section(self, kind: Codec[_T], files: Mapping[str, StoredFile], known: Section[_T]) -> Section[_T]:
         changed_files = {name: file for name, file in files.items() if known.blobs.get(name) != file.blob}
-        plain = self._parse({file.blob: file.origin for file in changed_files.values()})
-        changed = self._check_and_decode(kind, plain, changed_files)
+        parsed_by_blob = self._parse({file.blob: file.origin for file in changed_files.values()})
+        changed = self._check_and_decode(kind, parsed_by_blob, changed_files)
         documents = {name: changed[name] if name in changed else known.documents[name] for name in files}
         return Section({name: file.blob for name, file in files.items()}, documents)
 
@@ -347,15 +347,15 @@ class DocumentReader:
         documents = self._check_and_decode(wanted, self._parse_cached(files.values()), files)
         for decoded in documents.values():
             document = decoded.observed if isinstance(decoded, Checkpoint) else decoded
-            self._from_run_refs[id(document)] = document
+            self._already_decoded[id(document)] = document
         return documents
 
     def _parse_cached(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
         """Return plain data by blob id, parsing only uncached blobs."""
         origins = {file.blob: file.origin for file in files}
-        cached = self._plain_data_cache.get_many(origins)
+        cached = self._parsed_yaml_cache.get_many(origins)
         parsed = self._parse({blob: origin for blob, origin in origins.items() if blob not in cached})
-        self._plain_data_cache.put_many(parsed)
+        self._parsed_yaml_cache.put_many(parsed)
         return {**cached, **parsed}
 
     def _parse(self, origins: Mapping[str, Origin]) -> dict[str, dict[str, Any]]:
@@ -376,21 +376,21 @@ class DocumentReader:
         return self._objects.tree(commit, directory)
 
     def _check_and_decode(
-        self, kind: Codec[_T], plain: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
+        self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], files: Mapping[str, StoredFile]
     ) -> dict[str, _T]:
         documents = {}
         for key, file in files.items():
             _observation_type, _, unit = key.rpartition(OBSERVATION_SEPARATOR)
-            self._check_identity(plain[file.blob], unit, file.origin)
-            documents[key] = self._decode(kind, plain, file)
+            self._check_unit_and_environment(parsed_by_blob[file.blob], unit, file.origin)
+            documents[key] = self._decode(kind, parsed_by_blob, file)
         return documents
 
-    def _decode(self, kind: Codec[_T], plain: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
-        document = codec.decode(kind, plain[file.blob], file.origin)
+    def _decode(self, kind: Codec[_T], parsed_by_blob: Mapping[str, dict[str, Any]], file: StoredFile) -> _T:
+        document = codec.decode(kind, parsed_by_blob[file.blob], file.origin)
         self._secrets.collect(document)
         return document
 
-    def _check_identity(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
+    def _check_unit_and_environment(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
         unit = value.get("unit")
         if isinstance(unit, dict):
             check_environment(origin, unit.get("environment"), self._environment)
@@ -453,7 +453,7 @@ def state_files(paths: StatePaths, desired: tuple[str, Tree], observed: tuple[st
         for path, entry in tree.items():
             file = paths.parse(path)
             if file and file.role in ROLES_OF[side]:
-                files[file.role][_key(file, side)] = StoredFile(Origin(commit, path), entry.oid)
+                files[file.role][_section_key(file, side)] = StoredFile(Origin(commit, path), entry.oid)
     return files
 
 
@@ -470,7 +470,7 @@ def _survives_json(document: object) -> bool:
         return False
 
 
-def _key(file: StateFile, side: FileRole) -> str:
+def _section_key(file: StateFile, side: FileRole) -> str:
     """Return a file's key in its role: the unit or path, an observation's type and unit, or state.yaml's side."""
     if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"

@@ -133,7 +133,8 @@ class Registry:
             headers={"Content-Type": manifest.media_type},
             data=manifest.body,
         )
-        if is_temporary(response) or response.status_code == 401:
+        may_succeed_later = is_temporary(response) or response.status_code == 401
+        if may_succeed_later:
             self._expect(response, 201)
         if response.status_code >= 300:
             raise TagRefused(self._error_message(response))
