@@ -86,7 +86,7 @@ def _prepare_process() -> None:
 def _flush_stdout() -> None:
     from nyl.core.streams import write_out
 
-    write_out("")
+    write_out("")  # every write flushes, and raises NYL-REPORT-UNWRITABLE if that fails
 
 
 def _prepare_exit() -> None:

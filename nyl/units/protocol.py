@@ -113,6 +113,7 @@ class GuardedDriver:
         self._package = package
 
     def __getattr__(self, name: str) -> Any:
+        # `secrets` is optional, and callers test for it. The proxy must therefore have it only if the driver does.
         attribute = getattr(self._driver, name)
         return self._secrets if name == "secrets" and callable(attribute) else attribute
 

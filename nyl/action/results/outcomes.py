@@ -6,8 +6,9 @@ reconcile fails. `skip_if_superseded` replaces the error with a notice, and the 
 `cli/action/publishing.py` puts the result of the step's command into a `StepReport`, and then:
 
 1. Amends it with `with_stages`, `skip_if_superseded` and `with_error`. The first two also print annotations.
-2. Calls `deciding_exit`, whose result `step_exit` turns into the step's exit code.
-3. Writes the outputs, including `step_result` of the report's own `exit`.
+2. Derives the step's exit code from the command's, which is `StepReport.exit`. `deciding_exit` first excuses a
+   superseded step or a denied plan, and `step_exit` then applies the input `fail-on-waiting`.
+3. Writes the outputs. `result` is `step_result` of the command's exit code, without those corrections.
 """
 
 from collections.abc import Mapping, Sequence
@@ -133,7 +134,8 @@ def with_stages(inputs: ActionInputs, step: StepReport, process: Surroundings) -
         write_out(f"{workflow_command('notice', text, title='nyl')}\n")
     stages = project_stages(inputs.stages, staged, process) if inputs.stages else None
     if environments is not None:
-        # A pull request also plans some promoted environments. They have no stage, so they are added last.
+        # A pull request also plans environments that deploy by promotion, such as prod. They belong to no stage, so
+        # they are added only after `stages` is computed.
         planned_as_if_promoted = promotion_targets(environments, process)
         with_changed_secrets = rotated_environments(process)
         environments.extend(dict.fromkeys([*planned_as_if_promoted, *with_changed_secrets]))
@@ -148,7 +150,8 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
     from nyl.action.stages.stage_facts import moved_branch_reason, other_later_pipelines, superseded_reason
 
     reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
-    # The step does not start a reconcile if its branch has moved, so the report is then empty.
+    # A moved branch can supersede a step without an error: a plan, or a reconcile that was therefore never started and
+    # reports no environments.
     has_deployed_nothing = inputs.operation is Operation.PLAN or not step.report.environments
     if reason is None and has_deployed_nothing:
         reason = moved_branch_reason(inputs, process)
@@ -158,7 +161,8 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
     text = f"A newer commit supersedes this run, and its run continues the deployment: {reason}"
     write_out(f"{workflow_command('notice', text, title=Code.SOURCE_SUPERSEDED.value)}\n")
     note = f"> [!NOTE]\n> {prose(clipped(text, _LONGEST_NOTE))}\n"
-    # A pipeline is one team's environments. The newer run may have left out those that this run was still deploying.
+    # A pipeline is one team's environments. This run now skips its later stages, which may belong to other teams, and
+    # the newer run may not deploy those.
     if stopped_pipelines := other_later_pipelines(inputs, process):
         advice = _restart_advice(stopped_pipelines)
         warn(advice)
@@ -186,7 +190,7 @@ def _restart_advice(pipelines: Sequence[str]) -> str:
 
 
 def unplanned_error(units: Sequence[str], environ: Mapping[str, str]) -> Diagnostic | None:
-    """Return the error for a pull request with unplanned units."""
+    """Return the error for the `units` that could not be planned. None if there are none, or no pull request."""
     context = ActionsContext.from_environ(environ) if units else None
     if context is None or context.pull_request is None:
         return None

@@ -51,7 +51,7 @@ _WRONG_REPOSITORY_ERRORS = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
 
 
 class DeclaringTree(Struct, frozen=True):
-    """A project's files, with the settings and the loader that are needed to find its environments."""
+    """A project's files, with its nyl.toml and the `Discovery` that loads its environments."""
 
     tree: ProjectTree
     config: ProjectConfig
@@ -353,7 +353,7 @@ class _PushCheck:
         """
         remote_commits: list[str] = []
         for pushed in self._push.refs:
-            remote_commits += self._trees.remembered(pushed)
+            remote_commits += self._trees.remembered(pushed)  # the ref's old tip, and remote-tracking branches
         projects = list(self._declaring_trees(self._working_tree_projects()))
         for commit in dict.fromkeys(remote_commits):
             projects += self._declaring_trees(self._trees.projects(commit))

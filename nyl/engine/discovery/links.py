@@ -1,8 +1,11 @@
 """Relate the units that `nyl discover` proposes through their Terraform states.
 
-A unit is the *owner* of the state that it writes. If `app` reads the state that `network` owns, it depends on
-`network`. If both would own the same state, they are disabled, and so are the units that depend on them. A dependency
-that would close a cycle is omitted. Each such problem is added to the unit's *reviews*, which a person must check.
+A unit is the *owner* of the state that it writes. If `app` reads the state that `network` owns, `network` becomes a
+producer of `app`. If both would own the same state, they are disabled, and so are their consumers. A dependency that
+would close a cycle is omitted. Each such problem is added to the unit's *reviews*, which a person must check.
+
+A proposed unit is `enabled` unless a review disables it. Independently, it `is_selected` unless the -e or DIR argument
+of `nyl discover` leaves it out. An unselected unit is written to its file, but does not run.
 
 `state_owners` locates the states of the project's existing units, and `link_units` then completes the proposed ones.
 """
@@ -24,12 +27,12 @@ from nyl.units.terraform.discovery import (
 
 
 class StateProducer(Struct, frozen=True):
-    """The owner of a Terraform state: a unit in one environment."""
+    """The owner of a Terraform state: a unit in one environment. It is the producer of that state's readers."""
 
     environment: str
     unit: str
     state: str | None
-    """The state's location, or None if it is unknown. For a Terragrunt unit, it names the unit's directory."""
+    """The state's location, or None if unknown. A Terragrunt unit's state is identified by the unit's directory."""
     enabled: bool = True
     is_placeholder: bool = False
     """Whether the location includes a workspace name that nyl has guessed, and that a person must still confirm."""
@@ -136,10 +139,10 @@ class _Graph:
                     fix = "if a unit manages that state, add it to spec.dependsOn with rerun: true"
                     problem = f"{block} {_why_unmatched(state, candidates)}."
                     reviews.append(AdoptionProblem(problem, fix, location=location))
-        # `depends_on` is one list for all of the unit's environments, so it has only the producers that they share.
+        # `depends_on` is one list for all of the unit's environments, so omit a producer that only some of them read.
         producers = sorted(environments_by_producer.keys() - {unit.name})
         common = [name for name in producers if environments_by_producer[name] == set(unit.instances)]
-        # An unavailable producer needs no review, because nyl derives the dependency once that unit exists.
+        # A producer that is missing or unselected needs no review, because nyl derives the dependency once it exists.
         accepted, omission_reviews = self._add(unit, common, reports_missing=False)
         return replace(with_reviews(unit, (*reviews, *omission_reviews)), depends_on=accepted)
 
@@ -150,6 +153,7 @@ class _Graph:
         accepted = []
         reviews = []
         for producer in producers:
+            # For `app` and the producer `db`, this is {"dev/app": "dev/db", "prod/app": "prod/db"}.
             new_needs = {f"{name}/{unit.name}": _absolute(producer, name) for name in unit.instances}
             extended = {**self.needs, **{node: self.needs[node] | {needed} for node, needed in new_needs.items()}}
             if cycle := _cycle_in(extended, consumer=next(iter(new_needs), "")):
@@ -164,7 +168,7 @@ class _Graph:
         return tuple(accepted), reviews
 
     def _may_depend_on(self, consumer: ProposedUnit, producer_node: str) -> bool:
-        # A unit outside the -e or DIR of `nyl discover` is not enabled, so only another such unit may depend on it.
+        # An unselected unit does not run, so only another unselected unit may depend on it.
         if consumer.is_selected and producer_node in self._unselected:
             return False
         return producer_node in self.needs
@@ -179,7 +183,7 @@ def _producer_among(owners: Sequence[StateProducer], environment: str) -> str | 
 
 
 def _cycle_in(needs: Mapping[str, set[str]], consumer: str) -> Sequence[str]:
-    """Return a cycle of units, or else one of environments. It is empty if there is neither."""
+    """Return a cycle of units, named relative to `consumer`, or else of environments. Empty if there is neither."""
     if cycle := cycle_of(needs):
         return [_relative(node, consumer) for node in cycle]
     return cycle_of(_by_environment(needs))
@@ -252,7 +256,7 @@ def _shared_state_reviews(
 
 
 def _owners_with_same_settings(unit: ProposedUnit, proposals: Sequence[ProposedUnit]) -> list[StateProducer]:
-    """For a unit whose state's location is unknown, return the owners that have the same settings, and so its state.
+    """Return the owners that share a unit's state of unknown location, because they have equal `_state_settings`.
 
     The result includes the unit itself, or is empty if the unit is disabled or has no such conflict.
     """

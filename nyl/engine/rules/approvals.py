@@ -174,9 +174,9 @@ def missing_approval(subject: ApprovalSubject, approval: Consent | None, need: S
         return _inputs_differ_stop(need)
     if approval.digest is not None:
         return None
-    # The approval has no digest. After `nyl exec`, one is required, and the message of `need` already says so.
+    # The approval covers the inputs, but has no digest. That is enough, unless `nyl exec` or the policy requires one.
     if subject.repaired:
-        return need
+        return need  # For a repaired unit, the caller passes a `need` that asks for the digest.
     if subject.policy is not None and subject.policy.require_digest:
         text = "its approval must include the digest of a reviewed change (requireDigest: true)"
         return approval_stop(Cause.DIGEST_REQUIRED, text)
@@ -201,7 +201,7 @@ def _inputs_differ_stop(need: Stop | None) -> Stop:
 
 
 def is_stricter(policy: ApprovalPolicy | None, other: ApprovalPolicy | None) -> bool:
-    """Return whether `policy` stops an execution that `other` allows."""
+    """Return whether `policy` stops an execution that `other` allows, as by adding `requireDigest: true`."""
     if policy is None:
         return False
     if other is None:
@@ -218,7 +218,7 @@ def approval_stop(cause: Cause, text: str) -> Stop:
 
 
 def approve_option(unit: str, policy: ApprovalPolicy | None = None, digest: str | None = None) -> str:
-    """Format the --approve option, with a digest placeholder if the policy binds to a plan."""
+    """Format the --approve option, with a digest placeholder if the unit has `approval.bind: plan`."""
     if digest is None and policy is not None and policy.bind is ApprovalBinding.PLAN:
         digest = "<digest>"
     return f"--approve {unit}" + (f"={digest}" if digest else "")

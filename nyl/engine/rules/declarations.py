@@ -60,8 +60,8 @@ def find_lineage(
 ) -> Lineage:
     """Search a history for a unit's newest declarations.
 
-    `graph` maps commits to their parents, children first. `declared` returns a commit's documents of the unit's kind,
-    and is only called for commits since the environment last selected the unit, and for their parents.
+    `graph` maps commits to their parents, children first. `declared` returns a commit's documents of the unit's kind.
+    It is called only for the commits since the environment last selected the unit, and their parents. For example:
 
         A  declares `db`                      1. The search goes back from C, and stops here.
         B  has `store` with `movedFrom: db`   2. It follows the unit forward again. This is the newest declaration.
@@ -76,8 +76,8 @@ def find_lineage(
 
     disappearances = _disappearances(tip, graph, searched, found)
     newest = {parent: found[parent] for parent, _ in disappearances}
-    # Merging a branch that predates the removal does not remove the unit again. The other parents of a merge therefore
-    # count only if no commit has lost the unit from its first parent.
+    # Suppose that main removes `db`, and then merges an older branch that still has it. The merge lacks `db` too, but
+    # did not remove it. So prefer the commits whose first parent has the unit, and use the others if there are none.
     from_first_parents = [(parent, child) for parent, child in disappearances if graph[child][0] == parent]
     return Lineage(newest=newest, removals=tuple(from_first_parents or disappearances), roots=roots)
 
@@ -95,11 +95,12 @@ def decide_policy(
     """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
     `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
-    in nyl's state, which can add Retain but never cancel it. `inherited(a, b)` returns whether the Retain policy of
-    commit a is part of commit b's history.
+    in nyl's state, which can add Retain but never cancel it. `inherited(a, b)` returns whether commit b descends from
+    commit a, or the unit already had Retain where the two forked.
 
-    Retain wins over Teardown, unless a later commit changes that Retain to Teardown. A rollback or an old branch that
-    never had the Retain cannot cancel it. A later Teardown also replaces a policy that could not be rendered (None).
+    Retain wins over Teardown, unless the commit with Teardown has inherited the Retain, and so has changed it. A
+    rollback or an old branch that never had the Retain cannot cancel it. A policy that could not be rendered (None)
+    gives way to Teardown under the same condition.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
     protective = set[DeletionPolicy | None]()
@@ -115,7 +116,10 @@ def decide_policy(
 
 
 class RecordedKinds(Struct, frozen=True):
-    """Looks up the drivers of the units in nyl's state, to decide how each is removed, or retried after a failure."""
+    """Decides how a unit in nyl's state is removed or retried, from the driver of its kind and its deletion policy.
+
+    Callers add to `policies` and `warnings` as they read the units' declarations.
+    """
 
     driver_of: Callable[[UnitIdentity], Driver | None]
     """Returns None if the driver is not installed."""
@@ -124,7 +128,7 @@ class RecordedKinds(Struct, frozen=True):
     warnings: list[Diagnostic] = field(default_factory=list)
     """Callers add the reasons why the run retains units whose declared policy is Teardown."""
     retries: bool = False
-    """Whether every unit counts as safe to run again, as in a preview environment."""
+    """Whether every unit is retried automatically (`CONVERGE`), whatever its driver says, as in a preview."""
 
     def with_policy(self, document: DesiredUnit, policy: DeletionPolicy | None = None) -> DesiredUnit:
         """Return the document with `policy`, or else with its entry in `policies`."""
@@ -219,8 +223,8 @@ def policy_of(spec: Data) -> DeletionPolicy:
 def can_change_policy(document: DesiredUnit) -> bool:
     """Return whether a new declaration can still change a recorded unit's deletion policy.
 
-    The policy is final for a tombstone that is not spared (see `spared_since`), for a unit without an incarnation, and
-    once the teardown was requested or started (`is_permitted`).
+    The policy is final for a tombstone, unless the unit is only missing from a branch (see `spared_since`). It is also
+    final for a unit without an incarnation, and once the teardown was requested or started (`is_permitted`).
     """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
@@ -250,7 +254,7 @@ def _search_back(
     """
     searched = list[str]()
     found = dict[str, Declaration]()
-    open_branches = {next(iter(graph))}
+    open_branches = {next(iter(graph))}  # the next commit of each branch that has not reached a declaration yet
     ancestors_of_found = set[str]()
     for commit, parents in graph.items():
         if not open_branches:
@@ -299,7 +303,7 @@ def _continuation(
     previous = list[Declaration]()
     other_units = list[Declaration]()
     for parent, documents in parents.items():
-        # `found` can lack a parent that declares the unit, if the search stopped at its descendant on another branch.
+        # If the search stopped at a descendant of this parent, on another branch, `found` lacks the parent.
         own = found.get(parent) or selected_declaration(unit, documents)
         if own is not None:
             previous.append(own)
@@ -315,7 +319,8 @@ def _is_same_unit(new: Declaration, old: Declaration, other_units: Iterable[Decl
     if new.name != old.name:
         # A rename counts if the environment selects the new name. Otherwise it counts only to keep a Retain policy.
         return old.name in new.moved_from and (new.selected or new.policy is DeletionPolicy.RETAIN)
-    # Another environment can have its own unit of this name. `new` is that namesake if their labels or files match.
+    # dev and prod can each have a document named `db`. If dev's is deleted, prod's must not count as its continuation.
+    # `new` is taken for such a namesake if it has the namesake's labels or file.
     namesakes = [other for other in other_units if other.name == new.name]
     if any(other.labels == new.labels for other in namesakes):
         return False

@@ -4,8 +4,9 @@ Suppose that a commit renames `db` to `store` without `movedFrom`, and both have
 `db` would delete the database that `store` now uses. `store` is a "twin" of `db`, which stops that teardown.
 
 `has_same_teardown` recognizes a twin among the declared scripts. If both have claims, these decide. Otherwise nyl
-guesses: the "teardown inputs" (`teardown`, `values` and `env`) must be equal, and the two steps, `command` and
-`teardown`, must not both read a name that differs, as in `shop-$NYL_UNIT`.
+guesses that scripts with equal "teardown inputs" (`teardown`, `values` and `env`) are twins. The exception is a script
+whose two "steps", `command` and `teardown`, both read its own name. With `createdb $NYL_UNIT` and `dropdb $NYL_UNIT`,
+`db` and `store` have separate databases.
 
 The guess misses a rename that also changes the teardown inputs, or whose steps both use `$NYL_UNIT` only for a log
 file. No regular expression can determine what a script deletes, so such a case calls for `claims`, not for a new rule.
@@ -62,7 +63,7 @@ def are_separate(one: Data, other: Data) -> bool:
 def teardown_digest(document: DesiredUnit, observed: ObservedUnit | None) -> str | None:
     """Return a digest of a recorded script's teardown inputs and outputs, or None if it has no outputs.
 
-    `removal/twins.py` compares these digests to find twins among the scripts that were deployed next to each other.
+    `removal/twins.py` compares these digests to find twins among scripts that were deployed at the same time.
     Only equal outputs show that two such scripts manage the same resources.
     """
     if observed is None or observed.receipt is None or not observed.receipt.outputs:

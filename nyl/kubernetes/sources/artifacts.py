@@ -1,6 +1,11 @@
-"""Read remote artifacts through the download cache, and other repositories at locked commits.
+"""Read the remote content that rendering needs: downloads, and the files of other Git repositories.
 
-Rendering never resolves a lock's revision.
+Here, an artifact is such content, and not a unit's result. A *key* identifies it, as in
+`@chart/https://charts.example.com#web@1.2.3`. `CachedArtifacts` stores downloads on disk by key. `vendor.py` uses the
+same keys for the copies that `nyl vendor` commits to the project.
+
+`GitFiles` reads other repositories. A *lock* is the commit ID that a resource, such as an ApplicationGroup, records for
+a branch or tag. Rendering reads that commit, and never looks up the branch or tag again.
 """
 
 import hashlib
@@ -32,14 +37,14 @@ KUSTOMIZATION = "@kustomization/"
 TREE = "@tree/"
 """Key prefix of a remote directory, followed by `<url>@<commit>/<path>`."""
 FILE = "@file/"
-"""Key prefix of a remote file outside any captured directory."""
+"""Key prefix of a remote file that is vendored by itself, and not as part of a `TREE`."""
 LINK = "@link/"
-"""Key prefix of the target of a symlink that was followed, in the vendor snapshot and in a tree's index."""
+"""Key prefix of the target of a symlink that rendering has followed."""
 _TITLES = {
     CHART: "the chart",
     KUSTOMIZATION: "the kustomization",
     MANIFEST: "the file",
-    "@git/": "the file",
+    "@git/": "the file",  # a rendering's input from another repository: `@git/<url>@<commit>/<path>`
     FILE: "the file",
     TREE: "the directory",
     LINK: "the symlink",
@@ -58,7 +63,11 @@ class Artifacts(Protocol):
 
 
 class CachedArtifacts:
-    """Caches charts and remote manifests; a corrupt entry is a miss. Git content is cached by mirrors instead."""
+    """Caches charts, manifests and kustomizations. Git content is cached by the mirrors of `GitFiles` instead.
+
+    An entry is a file with the content's hex SHA-256, a newline and the content. A corrupt entry is a miss. `refresh`
+    downloads the artifacts again, unless `offline` is set.
+    """
 
     def __init__(self, folder: Path, *, offline: bool = False, refresh: bool = False) -> None:
         self._folder = folder
@@ -113,7 +122,11 @@ def title_of(key: str) -> str:
 
 
 class GitFiles:
-    """Fetches missing commits by ID into mirrors under `cache`, unless `offline` is set. Thread-safe."""
+    """Fetches missing commits by ID into mirrors under `cache`, unless `offline` is set. Thread-safe.
+
+    Git filters are not applied. Reading a file that needs its filter, such as git-crypt, raises NYL-SOURCE-INPUT. Other
+    files with a filter are read as stored, and added to `unfiltered` for a warning.
+    """
 
     def __init__(
         self, project: Repository, cache: Path, *, offline: bool = False, unfiltered: list[Unreadable] | None = None
@@ -127,7 +140,7 @@ class GitFiles:
         self._trees: dict[tuple[str, str], CommitTree] = {}
 
     def tree(self, url: str, commit: str, lock: str) -> CommitTree:
-        """Return a commit's tree. `lock` describes the lock in errors, such as `ApplicationGroup web`.
+        """Return a commit's tree. `lock` names the resource that locks it, for errors, as in `ApplicationGroup web`.
 
         Raises NYL-SOURCE-MISSING, NYL-URL-REFUSED and NYL-REMOTE-UNAVAILABLE.
         """
@@ -188,7 +201,7 @@ def _read_entry(path: Path) -> bytes | None:
 
 
 def _write_entry(path: Path, data: bytes) -> None:
-    """Write the digest and content atomically. Ignore failures, because the cache is optional."""
+    """Write an entry atomically. Ignore failures, because the cache is optional."""
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=".")

@@ -3,11 +3,13 @@
 For example, `nyl reconcile --local` commits to the clone's own state refs during an outage. `check_published` then
 stops commands that use the remote, until `publish` pushes that work or `drop` discards it.
 
-`local_work` finds the work by comparing the local refs with the remote's tips. The callers obtain those differently:
+`local_work` finds the work by comparing the local refs with the remote's tips. Throughout, `online` is the remote's
+store, and `access` reads its state. The remote's tips have two sources:
 
-* `check_published` and `publish` first use the "remembered" tips, from nyl's last fetch or push of this environment.
-  If that finds work, they fetch the current tips. `seen.check` rejects a fetched history that has lost commits.
-* `drop` never fetches. It uses the newest tips that the clone knows, even those from `git fetch`.
+* `access.seen` remembers the tips of earlier fetches and pushes, in "marker" refs of this clone. It needs no network.
+* `access.look()` fetches the current tips. `access.seen.check` then rejects a history that has lost commits.
+
+`check_published` and `publish` start with the remembered tips, and fetch if that finds work. `drop` never fetches.
 
 A lease is "broken" after `nyl lease break`, until the run that imports the dead run records that break in the state.
 """
@@ -69,7 +71,7 @@ class LocalWork(Struct, frozen=True):
     ahead: Mapping[str, str] = {}
     """State ref -> tip, for refs with unpublished commits."""
     claim: LeaseAssessment | None = None
-    """The local lease's status, such as free or held, and its holder. None if there is no local lease or run."""
+    """The local lease's status and holder, unrelated to a unit's claims. None if there is no local lease or run."""
     lease: Lease | None = None
     runs: Mapping[str, RunRef] = {}
     """The dead runs that no transition has recorded, or all local runs while one may be alive."""
@@ -87,7 +89,7 @@ def local_ref_tips(repository: Repository, refs: StateRefs) -> RefTips:
 
 
 def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
-    """Return the local work that is not in the remote commits `tips`. `access` is the remote's."""
+    """Return the local work that is not in the remote commits `tips`."""
     local_tips = local_ref_tips(access.repository, access.refs)
     if not local_tips.commits:
         return LocalWork(local_tips)
@@ -171,16 +173,16 @@ class Dropped(Struct, frozen=True):
 def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
     """Move local work to a backup ref in one transaction, without contacting the remote.
 
-    `access` reads the remote's state, and `local` the local copy. The local copy's refs are in `access.repository`.
+    `local` reads the local copy, whose refs are in `access.repository`.
 
     Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
     another environment's work would be dropped too.
     """
     # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
     remote_tips = access.seen.newest_known_tips()
-    own_repository = EmbeddedRemote(access.repository)  # Its `push` updates the local repository's own refs.
+    own_repository = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
     work = local_work(access, remote_tips)
-    # Private refs remember the local copy's tips. If they remained, the next --local run would report the reset as a
+    # The local copy has marker refs too. If they remained, the next --local run would report the reset as a
     # rewritten history. They are deleted even without work, because the local refs may have been deleted with Git.
     marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
@@ -277,7 +279,7 @@ def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -
     access.seen.check(fetched.commits)
     remote_has_no_state = all(fetched.at(ref) is None for ref in access.refs.state)
     if remote_has_no_state:
-        # For example, the state was created with --local. `take` would fail, because it also reads the state.
+        # For example, the state was created with --local. Taking the lease would fail, because it also reads the state.
         published = _push_work(access, work, fetched)
     else:
         session = online.take(request, wait)
@@ -301,7 +303,7 @@ def await_import(online: StateStore, request: "RunRequest", wait: timedelta | No
     """
     access = online.access
     if breaks_of(access.lease(access.look())):
-        # A request that does not import cannot take a broken lease, so `take` does the waiting.
+        # With `imports=False`, `take` cannot get a broken lease. It waits until another run has imported the dead run.
         online.take(replace(request, imports=False), wait).release()
 
 
@@ -351,8 +353,8 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
         *map(refs.evidence, tips.of_runs(RunRefKind.EVIDENCE)),
     }
     updates = [RefUpdate(ref, commit, None) for ref, commit in tips.commits.items() if ref in wanted]
-    # A LANDED lease belongs to a run that wrote its transition commit, but died before its release. That release would
-    # have turned the run refs in `retired` into evidence refs, so publish them as such.
+    # A LANDED lease means that its run wrote the transition commit, but died before it cleaned up. `retired` lists the
+    # imported runs whose run refs it would have turned into evidence refs, so publish those refs as evidence.
     if work.lease and work.lease.state is LeaseState.LANDED:
         run_tips = tips.of_runs(RunRefKind.RUNS)
         updates += [RefUpdate(refs.evidence(run), run_tips[run], None) for run in work.lease.retired if run in run_tips]

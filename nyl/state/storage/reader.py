@@ -5,10 +5,19 @@ state that it read, and parses only the files of `db`. Changed files of one kind
 made the change, `learn` has already cached the new documents, and they are not parsed either. There are two caches:
 
 * The environment's last state, as a whole. It is kept in memory, and on disk by `StateCache`.
-* Parsed YAML by blob ID, on disk. `one` and `units` use it for separate files, such as those of a lease or a run ref.
+* Parsed YAML by blob ID, on disk, for separate files. `one` reads one file, such as a lease, and `units` reads a run
+  ref's file for each unit.
 
-A state has two "sides": its desired and its observed commit. `FileRole.DESIRED` and `FileRole.OBSERVED` normally mean
-a unit's desired and observed document. As a `side` and as the keys of `ROLES_OF`, they mean these two commits.
+A state has two "sides": its desired and its observed commit. Each file has a `FileRole`, and the documents of one role
+form a `Section`, in which each has a key:
+
+    DESIRED, OBSERVED, ATTESTATIONS   the unit, as in `db`, or '' for the environment's own attestations
+    PROMOTION                         the PromotionPath
+    OBSERVATION                       the observation's type and its unit, joined by `OBSERVATION_SEPARATOR`
+    ENVIRONMENT                       `_ENVIRONMENT_KEY`
+    STATE                             the side, because each side has a state.yaml
+
+The sides have no type of their own. `FileRole.DESIRED` and `FileRole.OBSERVED` also stand for them.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -55,7 +64,7 @@ _CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode())
 """Changes with nyl's version and with the documents' fields, which invalidates the states that are cached on disk."""
 
 _ENVIRONMENT_KEY = ""
-"""The result of `_section_key` for environment.yaml, which has neither a unit nor a name."""
+"""The key of environment.yaml, which has neither a unit nor a name."""
 OBSERVATION_SEPARATOR = "\0"
 """Separates an observation's type from its unit. It cannot occur in a name."""
 ROLES_OF = {
@@ -69,7 +78,7 @@ Trees = tuple[str | None, str | None]
 
 
 class Section(Struct, Generic[_T], frozen=True):
-    """The documents of one kind and their blob ids, both by name."""
+    """The documents of one kind and their blob ids, both by key."""
 
     blobs: Mapping[str, str] = {}
     documents: Mapping[str, _T] = {}
@@ -84,7 +93,6 @@ class CachedState(Struct, frozen=True):
     desired: Section[model.DesiredUnit] = Section()
     observed: Section[model.ObservedUnit] = Section()
     observations: Section[model.Observation] = Section()
-    """By type and unit."""
     attestations: Section[Attestations] = Section()
     promotions: Section[PromotionRecord] = Section()
 
@@ -104,7 +112,7 @@ class StoredFile(Struct, frozen=True):
 
 Tree = Mapping[str, TreeEntry]
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
-"""A state's files by role and by the name from `_section_key`."""
+"""A state's files by role and key."""
 
 
 class StateDocuments(Struct, frozen=True):
@@ -175,7 +183,10 @@ class DocumentReader:
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
         self._already_decoded: dict[int, object] = {}
-        """The documents that `units` has read, by `id`. `_with_written` can cache them as they are."""
+        """The documents that `units` has read from run refs, by `id()`.
+
+        Importing a dead run writes these same objects to the state, so `learn` need not encode and decode them again.
+        """
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
@@ -351,7 +362,7 @@ class DocumentReader:
         return documents
 
     def _parse_cached(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
-        """Return plain data by blob id, parsing only uncached blobs."""
+        """Return the parsed YAML by blob id, parsing only uncached blobs."""
         origins = {file.blob: file.origin for file in files}
         cached = self._parsed_yaml_cache.get_many(origins)
         parsed = self._parse({blob: origin for blob, origin in origins.items() if blob not in cached})
@@ -380,7 +391,7 @@ class DocumentReader:
     ) -> dict[str, _T]:
         documents = {}
         for key, file in files.items():
-            _observation_type, _, unit = key.rpartition(OBSERVATION_SEPARATOR)
+            _observation_type, _, unit = key.rpartition(OBSERVATION_SEPARATOR)  # other keys remain whole
             self._check_unit_and_environment(parsed_by_blob[file.blob], unit, file.origin)
             documents[key] = self._decode(kind, parsed_by_blob, file)
         return documents
@@ -391,6 +402,7 @@ class DocumentReader:
         return document
 
     def _check_unit_and_environment(self, value: Mapping[str, Any], name: str, origin: Origin) -> None:
+        """Reject a document that names another environment than the reader's, or another unit than its file does."""
         unit = value.get("unit")
         if isinstance(unit, dict):
             check_environment(origin, unit.get("environment"), self._environment)
@@ -471,7 +483,7 @@ def _survives_json(document: object) -> bool:
 
 
 def _section_key(file: StateFile, side: FileRole) -> str:
-    """Return a file's key in its role: the unit or path, an observation's type and unit, or state.yaml's side."""
+    """Return a file's key, as listed in the module's docstring."""
     if file.role is FileRole.OBSERVATION:
         return f"{file.name}{OBSERVATION_SEPARATOR}{file.unit}"
     if file.role is FileRole.STATE:

@@ -52,7 +52,7 @@ class ImageManifest(Struct, frozen=True, dict=True):
 
     def check(self) -> None:
         """Raise the underlying parse or lookup error if the body is neither a manifest nor an index."""
-        if self.platforms is None:
+        if self.platforms is None:  # reading either property parses the fields that it needs
             _ = self.config
 
     @property
@@ -135,7 +135,7 @@ class Registry:
         )
         may_succeed_later = is_temporary(response) or response.status_code == 401
         if may_succeed_later:
-            self._expect(response, 201)
+            self._expect(response, 201)  # raises RegistryDenied for 401, and RegistryError otherwise
         if response.status_code >= 300:
             raise TagRefused(self._error_message(response))
 

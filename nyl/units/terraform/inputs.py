@@ -133,12 +133,14 @@ def unit_inputs(spec: Mapping[str, Any], program: str = "tofu") -> Inputs:
     files = [InputFiles(globs_of(spec), SOURCE, follow_symlinks=True, discover=discover, submodules=True)]
     if listed := (*spec.get("varFiles", ()), *spec.get("backendFiles", ())):
         files.append(InputFiles(listed, follow_symlinks=True, submodules=True))
+    # `private` checks out only the input files instead of the whole commit.
     return Inputs((source_field(SOURCE, spec["source"]),), tuple(files), private=spec.get("checkout") == "files")
 
 
 def _discover(
     spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
 ) -> DiscoveredInputs:
+    """Find the inputs beyond the globs. `source` contains the module, and `project` is the run's source commit."""
     found = _discover_module(spec, program, source, project)
     if "prepare" not in spec:
         return found
