@@ -1,13 +1,14 @@
 """Build the report rows of the units outside the ownership set.
 
 Suppose that a commit removes `db`, and `teardowns.py` has decided that its teardown waits for --allow-teardown. Each
-command reports that decision with its own type of verdict:
+command reports that decision as a row, whose `verdict` has a different type for each:
 
+    Command                   Rows from                               Verdict of `db`
     nyl reconcile, teardown   `Deletions.results`                     Result.PENDING_TEARDOWN
     nyl status                `Deletions.states`                      UnitState.PENDING_TEARDOWN
     nyl plan                  `planned_deletions`, `planned_rest`     Action.TEARDOWN
 
-A unit gets a row for one of these reasons:
+Three methods of `Deletions` list the units that get a row:
 
     `decided`   It is leaving, like `db`, and has a `TeardownDecision`.
     `kept`      It stays recorded without a decision, as a tombstone does.
@@ -57,7 +58,7 @@ from nyl.state.model.documents import DesiredUnit, LifecycleState, ObservedUnit
 from nyl.units.outcomes import Failed, Removed
 
 # A run's result for a unit whose teardown it did not start. Any other status means a pending or unfinished teardown.
-# HAS_PRODUCERS: the run keeps the unit's resources, and its record, which protects its producers.
+# With HAS_PRODUCERS, the unit keeps its resources, and stays recorded so that the units that it uses are not torn down.
 _RESULTS_BY_STATUS = {
     TeardownStatus.FAILED: Result.FAILED,
     TeardownStatus.UNCERTAIN: Result.UNCERTAIN,
@@ -92,7 +93,11 @@ _ACTIONS_BY_STATUS = {
 
 
 class Deletions(Struct, frozen=True, dict=True):
-    """The units outside the ownership set at the end of a run, or of a plan's dry run."""
+    """The units outside the ownership set at the end of a run, or of a plan's dry run.
+
+    `ledger` has the documents as the run leaves them, and so lacks those of a dropped unit. Its row is built from
+    the copies in `record`, or else from those before the run: `settlement.before` (desired) and `before` (observed).
+    """
 
     ledger: Ledger
     """The state as the run read it (`snapshot`), its changes (`desired`, `dropped`), and both combined (`recorded`).
@@ -100,9 +105,15 @@ class Deletions(Struct, frozen=True, dict=True):
     `takeover` lists the units that it imported from dead runs.
     """
     settlement: Settlement = field(default_factory=lambda: Settlement({}))
-    """The ownership set (`owned`), and the units that this run found to have left it or returned (`moves`)."""
+    """The ownership set (`owned`), and the units that this run found to have left it or returned (`moves`).
+
+    `having(change)` lists the units whose move is that `LifecycleChange`.
+    """
     record: TeardownRecord = field(default_factory=TeardownRecord)
-    """The decision on each leaving unit, and its last documents, which outlast its removal from the ledger."""
+    """The decision on each leaving unit, its last documents, and whether it is torn down, retained or released.
+
+    `unused` lists the units that never ran, and `allowed` the dependents that --allow-dependents overrode.
+    """
     outcome: RunOutcome = field(default_factory=RunOutcome)
     """The teardowns that ran (`ended`)."""
     before: Mapping[str, ObservedUnit] = {}
