@@ -83,7 +83,7 @@ def command(
     broken. With --unit, records --retry, --unchanged, --accept or --abandon-teardown for the next reconcile, after
     importing a run that has ended. Works from any checkout and does not run any units.
     """
-    _check(units, retry, accept, reason, abandon_teardown, unchanged)
+    _check_unit_options(units, retry=retry, accept=accept, reason=reason, abandon=abandon_teardown, unchanged=unchanged)
     if units and from_file is not None:
         raise click.UsageError("--from-file imports a whole run, so it cannot be combined with --unit.")
     from nyl.cli.shared.invocation import View, run_leased
@@ -112,8 +112,8 @@ def command(
     return run_leased(recover, View(Form(output), environment=environment), request.operation.name)
 
 
-def _check(
-    units: tuple[str, ...], retry: bool, accept: str | None, reason: str | None, abandon: bool, unchanged: bool
+def _check_unit_options(
+    units: tuple[str, ...], *, retry: bool, accept: str | None, reason: str | None, abandon: bool, unchanged: bool
 ) -> None:
     if not units and (retry or accept is not None):
         raise click.UsageError("--retry and --accept require --unit.")

@@ -65,7 +65,7 @@ def execute(driver: Driver, unit: ResolvedUnit, context: UnitContext) -> Outcome
     their declaration fail the unit (category `outputs`).
     """
     if context.cancellation.cancelled:
-        return Failed(FailureCategory.START, True, _CANCELLED, started=False)
+        return Failed(FailureCategory.START, retryable=True, message=_CANCELLED, started=False)
 
     def call() -> Outcome:
         return validate_execution(driver, unit, context, driver.execute(unit, context))
@@ -81,10 +81,10 @@ def tear_down(
     An exception, an invalid outcome or progress that contains a secret makes the teardown uncertain.
     """
     if context.cancellation.cancelled:
-        return Failed(FailureCategory.START, True, _CANCELLED, started=False)
+        return Failed(FailureCategory.START, retryable=True, message=_CANCELLED, started=False)
     if not _has_method(driver, "teardown"):
         message = f"the {unit.kind} driver does not support teardown"
-        return Failed(FailureCategory.DRIVER_ERROR, False, message, started=False)
+        return Failed(FailureCategory.DRIVER_ERROR, retryable=False, message=message, started=False)
     capable = cast(TearsDown, driver)
 
     def call() -> TeardownOutcome:
@@ -117,7 +117,7 @@ def plan_teardown(driver: Driver, unit: ResolvedUnit, context: UnitContext, rece
 def verify(driver: Driver, unit: ResolvedUnit, context: UnitContext, receipt: ReceiptFacts) -> VerifyOutcome:
     """Check a unit for drift. An exception or invalid outcome is a `driver-error` failure."""
     if context.cancellation.cancelled:
-        return Failed(FailureCategory.START, True, _CANCELLED)
+        return Failed(FailureCategory.START, retryable=True, message=_CANCELLED)
     if not _has_method(driver, "verify"):
         return _driver_error(f"the {unit.kind} driver does not support verification")
     capable = cast(Verifies, driver)
@@ -163,7 +163,7 @@ def native(
 ) -> NativeOutcome:
     """Prepare the command for `nyl exec`. An exception or invalid command is a `driver-error` failure."""
     if context.cancellation.cancelled:
-        return Failed(FailureCategory.START, True, _CANCELLED)
+        return Failed(FailureCategory.START, retryable=True, message=_CANCELLED)
     capable = cast(RunsNatively, driver)
     return _call_driver(
         unit, context, lambda: validate_native(unit, capable.native(unit, context, receipt, arguments)), _driver_error
@@ -184,7 +184,7 @@ def _plan(
     driver: Driver, unit: ResolvedUnit, context: UnitContext, method: str, call: Callable[[Plans], PlanOutcome]
 ) -> PlanOutcome:
     if context.cancellation.cancelled:
-        return Failed(FailureCategory.START, True, _CANCELLED)
+        return Failed(FailureCategory.START, retryable=True, message=_CANCELLED)
     if not _has_method(driver, method):
         return _driver_error(f"the {unit.kind} driver does not support planning")
     capable = cast(Plans, driver)
@@ -202,7 +202,7 @@ def checked_plan(unit: ResolvedUnit, context: UnitContext, call: Callable[[], Pl
 
 
 def _driver_error(message: str) -> Failed:
-    return Failed(FailureCategory.DRIVER_ERROR, True, message)
+    return Failed(FailureCategory.DRIVER_ERROR, retryable=True, message=message)
 
 
 def _has_method(driver: Driver, method: str) -> bool:

@@ -71,9 +71,8 @@ def project_stages(lines: Sequence[str], names: Collection[str], process: Surrou
     environments = workspace.worktree.environments
     producers = environment_producers(workspace)
     stages = rules.stages_of(names, lines, environments, producers)
-    limits = (int(limit) for text in github_files(workspace.root).values() for limit in _STAGE_LIMIT.findall(text))
-    limit = min(limits, default=len(stages))
-    if len(stages) <= limit:
+    limit = _stage_limit(workspace)
+    if limit is None or len(stages) <= limit:
         return stages
 
     # The workflows have too few jobs. A new `terraform_remote_state` must not fail them, so such an inferred dependency
@@ -88,6 +87,12 @@ def project_stages(lines: Sequence[str], names: Collection[str], process: Surrou
             )
             write_out(f"{workflow_command('warning', text, title=Code.WORKFLOW_OUTDATED.value)}\n")
     return rules.stages_of(names, lines, environments, accepted)
+
+
+def _stage_limit(workspace: Workspace) -> int | None:
+    """Return the number of stages for which the generated workflows have jobs; None without such workflows."""
+    workflows = github_files(workspace.root).values()
+    return min((int(limit) for text in workflows for limit in _STAGE_LIMIT.findall(text)), default=None)
 
 
 def environment_producers(workspace: Workspace, *, infers: bool = True) -> Mapping[str, frozenset[str]]:

@@ -133,30 +133,6 @@ def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collect
     yield from _stack_warnings(project, instances, changes)
 
 
-def _disabled_root_warnings(
-    project: Project, instances: Sequence[_Instance], changes: ChangedFiles, planned_environments: Collection[str]
-) -> Iterator[Diagnostic]:
-    by_directory = defaultdict[str, list[_Instance]](list)
-    for instance in instances:
-        by_directory[instance.directory].append(instance)
-    for directory in filter(changes.has_directory, sorted(by_directory.keys() - changes.deleted_modules)):
-        by_declaration = defaultdict[Location, list[_Instance]](list)
-        for instance in _with_unplanned_changes(by_directory[directory], changes):
-            by_declaration[instance.document.location].append(instance)
-        for of_one_unit in by_declaration.values():
-            yield from _disabled_unit_warnings(project, of_one_unit, planned_environments)
-
-
-def _undeclared_root_warnings(
-    project: Project, instances: Sequence[_Instance], changes: ChangedFiles
-) -> Iterator[Diagnostic]:
-    units = [instance.unit for instance in instances]
-    tree = _tree_at(changes.workspace, changes.commit)
-    for directory, location in sorted(undeclared_directories(changes.workspace, project, tree, units).items()):
-        if changes.in_directory(directory):
-            yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
-
-
 def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> Iterator[Diagnostic]:
     """Yield NYL-ROOT-UNPLANNED for each root or stack block that was deleted, unless a plan shows its teardown.
 
@@ -168,17 +144,18 @@ def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> 
     workspace = changes.workspace
     old_project = workspace.project_at(changes.base)
     old_instances = list(_instances(workspace, old_project, changes.base))
-    old_units = [each.unit for each in old_instances]
-    old_roots = {each.directory for each in old_instances}
+    old_units = [instance.unit for instance in old_instances]
+    old_roots = {instance.directory for instance in old_instances}
     old_roots.update(undeclared_directories(workspace, old_project, _tree_at(workspace, changes.base), old_units))
 
     removed_stack_roots = _generated_roots(removed_block_directories, old_roots)
     deleted_roots = (old_roots & changes.deleted_modules) | removed_stack_roots
     moved_or_failing = _moved_or_failing_units(changes, deleted=changes.deleted_modules | removed_stack_roots)
-    for each in old_instances:
-        has_teardown = each.is_planned and each.environment.name not in stateless
-        if has_teardown or (each.document.name, each.environment.name) in moved_or_failing:
-            deleted_roots.discard(each.directory)
+    for instance in old_instances:
+        has_teardown = instance.is_planned and instance.environment.name not in stateless
+        is_moved_or_failing = (instance.document.name, instance.environment.name) in moved_or_failing
+        if has_teardown or is_moved_or_failing:
+            deleted_roots.discard(instance.directory)
     for directory in sorted(deleted_roots):
         message = f"This pull request deletes `{directory}`, but nyl plans no teardown for it, so its resources remain."
         fix = "unless the root has moved or its resources should stay, destroy them before you merge"
@@ -199,12 +176,121 @@ def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> 
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
     units = set[tuple[str, str]]()
-    for each in _instances(workspace, project, changes.commit):
+    for instance in _instances(workspace, project, changes.commit):
         # Either the root has moved with its unit, or the unit is enabled and its plan fails without the module.
-        has_module = each.directory not in deleted and changes.has_directory(each.directory)
-        if has_module or each.is_planned:
-            units.add((each.document.name, each.environment.name))
+        has_module = instance.directory not in deleted and changes.has_directory(instance.directory)
+        if has_module or instance.is_planned:
+            units.add((instance.document.name, instance.environment.name))
     return units
+
+
+def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
+    """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
+
+    A unit whose directory is in a pinned revision, and not in the commit itself, is skipped.
+    """
+    sources = AnalyzedSources.at(workspace, project, commit)
+    enabled_units = {name: _valid_units(project, environment) for name, environment in project.environments.items()}
+    for document in project.units:
+        driver = workspace.kinds.driver(document.api_version, document.kind)
+        kind = workspace.kinds.find(document.api_version, document.kind)
+        if kind is None or not hasattr(driver, "source_analysis"):  # the hook that names a unit's directory
+            continue
+        selecting = [each for each in project.environments.values() if each.selects(document.labels)]
+        # A unit that no environment selects is yielded for all of them.
+        for environment in selecting or project.environments.values():
+            unit = enabled_units[environment.name].get(document.name) if selecting else None
+            # `enabled_units` lacks the disabled and unselected units, so those are rendered separately.
+            if unit is None and (spec := project.spec_of(document, environment)):
+                unit = rendered_unit(document, spec, kind)
+            if unit is None:
+                continue
+            analysis = source_analysis(unit, driver)
+            directory = sources.directory(unit)
+            if analysis is not None and analysis.source.revision is None and directory is not None:
+                yield _Instance(document, environment, unit, directory)
+
+
+def _disabled_root_warnings(
+    project: Project, instances: Sequence[_Instance], changes: ChangedFiles, planned_environments: Collection[str]
+) -> Iterator[Diagnostic]:
+    by_directory = defaultdict[str, list[_Instance]](list)
+    for instance in instances:
+        by_directory[instance.directory].append(instance)
+    for directory in filter(changes.has_directory, sorted(by_directory.keys() - changes.deleted_modules)):
+        by_declaration = defaultdict[Location, list[_Instance]](list)
+        for instance in _with_unplanned_changes(by_directory[directory], changes):
+            by_declaration[instance.document.location].append(instance)
+        for unit_instances in by_declaration.values():
+            yield from _disabled_unit_warnings(project, unit_instances, planned_environments)
+
+
+def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[_Instance]:
+    """Yield the disabled units of one directory that have a changed file which its enabled units do not read.
+
+    If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
+    """
+    enabled = [each for each in instances if each.is_planned]
+    for instance in (each for each in instances if not each.is_planned):
+        try:
+            changed = changes.of_unit(instance.unit)
+        except NylError:
+            # A shared root often lacks the variable file for an environment that does not use it.
+            changed = set() if enabled else changes.in_directory(instance.directory)
+        for other in enabled:
+            if not changed:
+                break
+            with suppress(NylError):  # its plan reports the error
+                changed -= changes.of_unit(other.unit)
+        if changed:
+            yield instance
+
+
+def _disabled_unit_warnings(
+    project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
+) -> Iterator[Diagnostic]:
+    """Yield at most one warning for `group`, which is one unit and directory in the environments that disable it."""
+    first = group[0]
+    document = first.document
+    enabled_text = enabled_value(project.spec_text(document))
+    # Prefer the environments that appear in `spec.enabled` or the path, so that the fix does not enable `live/prod`
+    # in `dev`.
+    environments = intended_environments(enabled_text, first.directory, sorted(each.environment.name for each in group))
+    if all(_has_separate_plan(project, name, planned_environments) for name in environments):
+        return
+    edits = []
+    if not first.is_selected:
+        labels = project.environments[environments[0]].match_labels
+        entries = ", ".join(f'{key}: "{label}"' for key, label in labels.items())
+        edits.append(f"add `{{{entries}}}` to `metadata.labels`")
+    if not first.unit.enabled:
+        edits.append(enabling_edit(enabled_text, environments))
+    cause = f"unit {document.name} is not enabled in {enumerated(environments)}"
+    fix = f"to plan it, check the unit's settings in `{document.location.file}`, then {' and '.join(edits)}"
+    yield _warning(first.directory, cause, fix, document.location)
+
+
+def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
+    """Return whether another CI job plans the environment, and so puts the warning into its own comment."""
+    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()  # the default
+    return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
+
+
+def _undeclared_root_warnings(
+    project: Project, instances: Sequence[_Instance], changes: ChangedFiles
+) -> Iterator[Diagnostic]:
+    units = [instance.unit for instance in instances]
+    tree = _tree_at(changes.workspace, changes.commit)
+    for directory, location in sorted(undeclared_directories(changes.workspace, project, tree, units).items()):
+        if changes.in_directory(directory):
+            yield _undeclared_warning(directory, location, can_discover=any(map(is_terraform, units)))
+
+
+def _undeclared_warning(directory: str, location: Location, *, can_discover: bool) -> Diagnostic:
+    fix: str = "to plan it, declare a unit for the directory"
+    if can_discover:
+        fix = Sentence("to plan it, run ", command("discover", write=True))
+    return _warning(directory, "it has no unit", fix, location)
 
 
 def _stack_warnings(project: Project, instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[Diagnostic]:
@@ -264,7 +350,7 @@ def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
     if not changed:
         return changed
     for environment in project.environments.values():
-        for unit in project.render_adding(environment, Problems()).units.values():
+        for unit in _valid_units(project, environment).values():
             # A Terraform unit deploys at most one of the file's blocks.
             if is_terraform(unit):
                 continue
@@ -273,94 +359,14 @@ def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
     return changed
 
 
-def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
-    """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
-
-    A unit whose directory is in a pinned revision, and not in the commit itself, is skipped.
-    """
-    sources = AnalyzedSources.at(workspace, project, commit)
-    enabled = {name: project.render_adding(each, Problems()).units for name, each in project.environments.items()}
-    for document in project.units:
-        driver = workspace.kinds.driver(document.api_version, document.kind)
-        kind = workspace.kinds.find(document.api_version, document.kind)
-        if kind is None or not hasattr(driver, "source_analysis"):  # the hook that names a unit's directory
-            continue
-        selecting = [each for each in project.environments.values() if each.selects(document.labels)]
-        # A unit that no environment selects is yielded for all of them.
-        for environment in selecting or project.environments.values():
-            unit = enabled[environment.name].get(document.name) if selecting else None
-            # `enabled` lacks the disabled and unselected units, so those are rendered separately.
-            if unit is None and (spec := project.spec_of(document, environment)):
-                unit = rendered_unit(document, spec, kind)
-            if unit is None:
-                continue
-            analysis = source_analysis(unit, driver)
-            directory = sources.directory(unit)
-            if analysis is not None and analysis.source.revision is None and directory is not None:
-                yield _Instance(document, environment, unit, directory)
-
-
-def _with_unplanned_changes(instances: Sequence[_Instance], changes: ChangedFiles) -> Iterator[_Instance]:
-    """Yield the disabled units of one directory that have a changed file which its enabled units do not read.
-
-    If `dev` plans a shared root, only a file such as `prod.tfvars` shows that the root is meant for `prod` too.
-    """
-    enabled = [each for each in instances if each.is_planned]
-    for instance in (each for each in instances if not each.is_planned):
-        try:
-            changed = changes.of_unit(instance.unit)
-        except NylError:
-            # A shared root often lacks the variable file for an environment that does not use it.
-            changed = set() if enabled else changes.in_directory(instance.directory)
-        for other in enabled:
-            if not changed:
-                break
-            with suppress(NylError):  # its plan reports the error
-                changed -= changes.of_unit(other.unit)
-        if changed:
-            yield instance
-
-
-def _disabled_unit_warnings(
-    project: Project, group: Sequence[_Instance], planned_environments: Collection[str]
-) -> Iterator[Diagnostic]:
-    """Yield at most one warning for `group`, which is one unit and directory in the environments that disable it."""
-    first = group[0]
-    document = first.document
-    enabled_text = enabled_value(project.spec_text(document))
-    # Prefer the environments that appear in `spec.enabled` or the path, so that the fix does not enable `live/prod`
-    # in `dev`.
-    environments = intended_environments(enabled_text, first.directory, sorted(each.environment.name for each in group))
-    if all(_has_separate_plan(project, name, planned_environments) for name in environments):
-        return
-    edits = []
-    if not first.is_selected:
-        labels = project.environments[environments[0]].match_labels
-        entries = ", ".join(f'{key}: "{label}"' for key, label in labels.items())
-        edits.append(f"add `{{{entries}}}` to `metadata.labels`")
-    if not first.unit.enabled:
-        edits.append(enabling_edit(enabled_text, environments))
-    cause = f"unit {document.name} is not enabled in {enumerated(environments)}"
-    fix = f"to plan it, check the unit's settings in `{document.location.file}`, then {' and '.join(edits)}"
-    yield _warning(first.directory, cause, fix, document.location)
-
-
-def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
-    """Return whether another CI job plans the environment, and so puts the warning into its own comment."""
-    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()  # the default
-    return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
-
-
-def _undeclared_warning(directory: str, location: Location, *, can_discover: bool) -> Diagnostic:
-    fix: str = "to plan it, declare a unit for the directory"
-    if can_discover:
-        fix = Sentence("to plan it, run ", command("discover", write=True))
-    return _warning(directory, "it has no unit", fix, location)
-
-
 def _warning(directory: str, cause: str, fix: str, location: Location) -> Diagnostic:
     message = f"This pull request changes `{directory or '.'}`, but nyl does not plan it, because {cause}."
     return Diagnostic(Code.ROOT_UNPLANNED, message, fix, Severity.WARNING, location=location)
+
+
+def _valid_units(project: Project, environment: Environment) -> Mapping[str, RenderedUnit]:
+    """Return an environment's enabled units, without those that fail to render."""
+    return project.render_adding(environment, Problems()).units
 
 
 def _tree_at(workspace: Workspace, commit: str) -> SourceTree:

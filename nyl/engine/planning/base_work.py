@@ -146,6 +146,38 @@ class _Comparison:
             units.append(row)
         return replace(section, units=tuple(units))
 
+    def _find_environment_origin(self, environment: str) -> _Origin | None:
+        """Return the origin of all work in an environment, or None if its units can be compared one by one."""
+        try:
+            origin = self._origin_from_settings(environment)
+            if origin is None:
+                self._sides(environment)  # This raises if either side is invalid.
+        except NylError as error:
+            adds_project = error.diagnostic.code is Code.PROJECT_MISSING
+            return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
+        return origin
+
+    def _origin_from_settings(self, environment: str) -> _Origin | None:
+        """Return the origin that the Environment's settings imply, or None to compare each unit. Raises NylError."""
+        workspace = self._workspace
+        commit = self._planned_commits[environment]
+        if commit is None or not SourceRemote(workspace).has_commit(self._base):
+            return _Origin.UNKNOWN
+        before = workspace.project_at(self._base).environments.get(environment)
+        after = workspace.worktree.environments[environment]
+        if before is None or before.state != after.state:
+            return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
+        # `source` is the setting that selects the commit to deploy: a branch, a pin or a promotion.
+        if before.source != after.source:
+            if before.source.promotion_path:
+                trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
+                return _Origin.UNKNOWN
+            return None
+        deploys_pull_request = commit == proposed_commit(workspace)
+        if deploys_pull_request or self._units_with_new_secrets(environment):
+            return None
+        return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
+
     def _find_origin(self, address: UnitAddress) -> _Origin:
         """Compare a unit's declaration and files, then its producers. Its fingerprint is slow, so it comes last."""
         environment = str(address.environment)
@@ -168,44 +200,41 @@ class _Comparison:
         # The unit itself is unchanged, but a producer that cannot be compared may still cause its work.
         return _Origin.UNKNOWN if _Origin.UNKNOWN in producer_origins else _Origin.BASE
 
-    def _find_environment_origin(self, environment: str) -> _Origin | None:
-        """Return the origin of all work in an environment, or None if its units can be compared one by one."""
-        try:
-            origin = self._compare_environment(environment)
-            if origin is None:
-                self._sides(environment)  # This raises if either side is invalid.
-        except NylError as error:
-            adds_project = error.diagnostic.code is Code.PROJECT_MISSING
-            return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
-        return origin
+    def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
+        """Yield the producers whose work contributes to a unit's plan."""
+        unit = prepared.units[row.unit]
+        # A provisional plan may have shown that the unit has the same work without some of its producers.
+        unrelated = row.forecast.independent_of if row.forecast else frozenset()
+        # `needs` has the producers in the unit's environment, and `foreign` those in others.
+        for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
+            address = UnitAddress(producer.unit, producer.environment or prepared.name)
+            if address in self._rows_with_work and address not in unrelated:
+                yield address
 
-    def _compare_environment(self, environment: str) -> _Origin | None:
-        """Return the origin that the Environment's settings imply, or None to compare each unit. Raises NylError."""
-        workspace = self._workspace
-        commit = self._planned_commits[environment]
-        if commit is None or not SourceRemote(workspace).has_commit(self._base):
+    def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:
+        """Compare the output of a unit's `fingerprint` command, or its manifests. Both can depend on any file."""
+        unit = new.units[row.unit]
+        if not new.has_fingerprint(row.unit):
+            return _Origin.BASE
+        trees = {self._workspace.objects.resolve(side.source.commit, "^{tree}") for side in (old, new)}
+        if len(trees) == 1:
+            return _Origin.BASE  # Both commits have the same files.
+        if row.input_values is None and (unit.references or unit.promotions):
+            trace_error(f"Cannot compare {new.name}/{row.unit}, because its inputs are not known yet.")
             return _Origin.UNKNOWN
-        before = workspace.project_at(self._base).environments.get(environment)
-        after = workspace.worktree.environments[environment]
-        if before is None or before.state != after.state:
-            return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
-        # `source` is the setting that selects the commit to deploy: a branch, a pin or a promotion.
-        if before.source != after.source:
-            if before.source.promotion_path:
-                trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
-                return _Origin.UNKNOWN
-            return None
-        follows_branch = commit == proposed_commit(workspace)
-        if follows_branch or self._units_with_new_secrets(environment):
-            return None
-        return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
+        values = row.input_values or {}
+        try:
+            before, after = (fingerprint_of(self._invocation, side, row.unit, values) for side in (old, new))
+        except NylError:
+            return _Origin.UNKNOWN
+        return _Origin.BASE if before == after else _Origin.PULL_REQUEST
 
     def _find_sides(self, environment: str) -> _Sides:
         commit = str(self._planned_commits[environment])
-        base_commit = self._base_commit(environment, commit)
+        base_commit = self._commit_deployed_by_base(environment, commit)
         return _Sides(self._prepare(environment, base_commit), self._prepare(environment, commit))
 
-    def _base_commit(self, environment: str, planned: str) -> str:
+    def _commit_deployed_by_base(self, environment: str, planned: str) -> str:
         """Return the commit that the base branch deploys to an environment, instead of the `planned` one."""
         workspace = self._workspace
         old_source = workspace.project_at(self._base).environments[environment].source
@@ -232,32 +261,3 @@ class _Comparison:
             return {row.unit for row in redeployed}  # The pull request turns `secrets.redeploy` on.
         changed = changed_secrets(workspace, environment, self._base)
         return {row.unit for row in redeployed if changed.intersection(row.rotated_secrets)}
-
-    def _changing_producers(self, prepared: PreparedEnvironment, row: UnitReport) -> Iterator[UnitAddress]:
-        """Yield the producers whose work contributes to a unit's plan."""
-        unit = prepared.units[row.unit]
-        # A provisional plan may have shown that the unit has the same work without some of its producers.
-        unrelated = row.forecast.independent_of if row.forecast else frozenset()
-        # `needs` has the producers in the unit's environment, and `foreign` those in others.
-        for producer in (*map(UnitAddress, unit.needs), *unit.foreign):
-            address = UnitAddress(producer.unit, producer.environment or prepared.name)
-            if address in self._rows_with_work and address not in unrelated:
-                yield address
-
-    def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:
-        """Compare the output of a unit's `fingerprint` command, or its manifests. Both can depend on any file."""
-        unit = new.units[row.unit]
-        if not new.has_fingerprint(row.unit):
-            return _Origin.BASE
-        trees = {self._workspace.objects.resolve(each.source.commit, "^{tree}") for each in (old, new)}
-        if len(trees) == 1:
-            return _Origin.BASE  # Both commits have the same files.
-        if row.input_values is None and (unit.references or unit.promotions):
-            trace_error(f"Cannot compare {new.name}/{row.unit}, because its inputs are not known yet.")
-            return _Origin.UNKNOWN
-        values = row.input_values or {}
-        try:
-            before, after = (fingerprint_of(self._invocation, each, row.unit, values) for each in (old, new))
-        except NylError:
-            return _Origin.UNKNOWN
-        return _Origin.BASE if before == after else _Origin.PULL_REQUEST

@@ -118,47 +118,48 @@ class SourceRemote:
         """Whether only local refs are read, because there is no remote or the command has --local."""
         return isinstance(self.refs, EmbeddedRemote)
 
-    @cached_property
-    def attached_branch(self) -> str | None:
-        """The full name of the checked-out branch; None if HEAD is detached."""
-        name = self.repository.git("symbolic-ref", "--quiet", "HEAD").stdout
-        return name.decode(errors="surrogateescape").strip() or None
+    def revision(self, revision: str) -> str:
+        """Return the commit of a Git revision, and fetch it if necessary. Raises NYL-SOURCE-MISSING.
 
-    @cached_property
-    def branch_names(self) -> tuple[str, ...]:
-        """The full name of the checked-out branch, or the names that CI variables give a detached checkout."""
-        if self.attached_branch:
-            return (self.attached_branch,)
-        refs = []
-        for name in filter(None, map(self._workspace.environ.get, _BRANCH_VARIABLES)):
-            with suppress(NylError):  # Buildkite names the branch of a fork `owner:branch`.
-                refs.append(self._candidate_refs(name.removeprefix(_BRANCHES))[0])
-        return tuple(ref for ref in refs if ref.startswith(_BRANCHES))
+        A name is looked up among the remote's branches and tags. For the project's repository, the clone is tried next.
+        """
+        if _LOCAL_EXPRESSION.match(revision):
+            return self._evaluate(revision, revision)
+        if relative := _ANCESTRY.fullmatch(revision):
+            start, suffix = relative.groups()
+            return self._ancestor(self.revision(start), suffix, revision)
+        if _is_commit_id(revision):
+            return self._require_commit(revision)
+        ref = self.revision_ref(revision)
+        if commit := self.objects.resolve(self.tips(ref).get(ref, "")):
+            self._keep_for_offline_use(ref, commit)
+            return commit
+        local = self._local_revision(revision) if self.is_project else None
+        if local is None:
+            raise self._missing_error(f"Revision {revision} was not found in {self.description}.", revision)
+        return local
 
-    @cached_property
-    def checkout_branch(self) -> str | None:
-        """The full name of the checkout's branch, if known. A CI variable counts if the remote has that branch."""
-        on_remote = (ref for ref in self.branch_names if self.fetched_tips([ref]) or self.refs.list(ref))
-        return self.attached_branch or next(on_remote, None)
+    def revision_ref(self, revision: str) -> str:
+        """Fetch a revision and return its full ref: the branch, unless only a tag has that name."""
+        candidates = self._candidate_refs(revision)
+        self.watch(candidates)
+        existing = (ref for ref in candidates if self.tips(ref))
+        return next(existing, candidates[0])
 
-    def is_branch_tip(self, commit: str, as_of: str | None) -> bool:
-        """Check whether one of the remote's branches points to the commit. `current_tips` explains `as_of`."""
-        if self._workspace.is_local:  # Offline, the known tips may be as outdated as the commit.
-            return False
-        is_default = commit in self.current_tips(self.default_pattern, as_of=as_of)
-        return is_default or commit in self.refs.list(f"{_BRANCHES}*").values()
+    def pinned(self, commit: str, revision: str) -> str:
+        """Fetch and return the commit at which a branch or tag is pinned. Raises NYL-SOURCE-MISSING."""
+        # A pin is usually a few commits behind the checkout, and one fetch then connects it to its branch.
+        fetch_nearby(self.refs, commit, self.known_tips(self._candidate_refs(revision)))
+        if self.objects.resolve(commit) is None:
+            self.tips(self.revision_ref(revision))
+        return self._require_commit(commit)
 
-    def update_step(self, ref: str, tip: str) -> str:
-        """Return the instruction that updates the checkout to a branch's tip."""
-        branch = self.spelled(ref).removeprefix(_BRANCHES)
-        remote = remote_name(self.repository)
-        if remote is None:
-            return f"run `git switch {shlex.quote(branch)}` and try again"
-        if self._workspace.is_local:
-            return f"run `git rebase --autostash {tip}` and try again"
-        is_fast_forward = is_ancestor(self.repository, self._workspace.head or tip, [tip])
-        option = "" if is_fast_forward else "--rebase "
-        return f"run `git pull {option}{shlex.quote(remote)} {shlex.quote(branch)}` and try again"
+    def has_commit(self, commit: str) -> bool:
+        """Fetch a missing commit's files and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE."""
+        if self.objects.resolve(commit) is not None:
+            return True
+        self._fetch_with_watched(())
+        return fetch_commit(self.repository, self.refs, commit)
 
     def watch(self, patterns: Iterable[str], revision: str | None = None) -> None:
         """Add refs and a revision to the next fetch from the project's remote. Globs and expressions are skipped."""
@@ -172,24 +173,6 @@ class SourceRemote:
         if revision is not None:
             with suppress(NylError):
                 wanted.update(self._candidate_refs(revision))
-
-    def tips(self, *refs: str) -> dict[str, str]:
-        """Return the tip of each ref that exists, by ref. Those not fetched yet are fetched without their history."""
-        if isinstance(self.refs, WatchingRemote):
-            self._fetch_with_watched(refs)
-            fetched = self._workspace.watched_refs.fetched
-        else:
-            fetched = self._unwatched_tips
-            for ref in set(refs) - fetched.keys():
-                fetched[ref] = self.refs.fetch_tips([ref]).get(ref)
-        return {ref: tip for ref in refs if (tip := fetched[ref])}
-
-    def revision_ref(self, revision: str) -> str:
-        """Fetch a revision and return its full ref: the branch, unless only a tag has that name."""
-        candidates = self._candidate_refs(revision)
-        self.watch(candidates)
-        existing = (ref for ref in candidates if self.tips(ref))
-        return next(existing, candidates[0])
 
     def known_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return the tips that the project's clone has for these refs, without fetching. Globs are skipped."""
@@ -208,19 +191,6 @@ class SourceRemote:
         # nyl's own fetches write to private refs, and do not update the remote-tracking ones.
         private_copies = [self.refs.kept_ref(ref) for ref in named]
         return [commit for ref in tracking_refs + private_copies if (commit := self.objects.resolve(ref))]
-
-    def has_dropped_history(self, commit: str, tips: Mapping[str, str]) -> bool:
-        """Check whether a force push removed a commit, or one that it is based on, from the refs in `tips`."""
-        if not isinstance(self.refs, WatchingRemote):
-            return False
-        # The reflogs of the remote-tracking branches show which part of the commit's history the remote once had.
-        once_on_remote = set[str]()
-        for ref in tips:
-            branch = self.spelled(ref)
-            if tracking_ref := self.refs.tracking_ref(branch):
-                once_on_remote.update(last_shared_commits(self.repository, commit, tracking_ref))
-        # The search returns None if the history is unavailable, which does not count as dropped.
-        return any(search_history(self.refs, ancestor, tips.values()) is False for ancestor in once_on_remote)
 
     def presumed_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return `known_tips`. If there are none, guess that the default branch has a usual name, such as `main`.
@@ -245,16 +215,20 @@ class SourceRemote:
             self._workspace.unconfirmed.setdefault(environment, set()).add((commit, tuple(revisions)))
             self.watch(patterns)
 
-    def search(self, commit: str, patterns: Sequence[str]) -> Reachability:
-        """Check whether a commit is reachable from named refs or globs. Raises NYL-REMOTE-UNAVAILABLE."""
-        named = self.tips(*(pattern for pattern in patterns if "*" not in pattern))
-        globs = [pattern for pattern in patterns if "*" in pattern]
-        list_refs = self.refs.list_once if isinstance(self.refs, WatchingRemote) else self.refs.list
-        return search_refs(self.refs, commit, named, globs, list_refs)
-
     def fetched_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return the tips of those refs that this command has already fetched from the project's remote."""
         return [commit for ref in patterns if (commit := self._workspace.watched_refs.fetched.get(ref))]
+
+    def tips(self, *refs: str) -> dict[str, str]:
+        """Return the tip of each ref that exists, by ref. Those not fetched yet are fetched without their history."""
+        if isinstance(self.refs, WatchingRemote):
+            self._fetch_with_watched(refs)
+            fetched = self._workspace.watched_refs.fetched
+        else:
+            fetched = self._unwatched_tips
+            for ref in set(refs) - fetched.keys():
+                fetched[ref] = self.refs.fetch_tips([ref]).get(ref)
+        return {ref: tip for ref in refs if (tip := fetched[ref])}
 
     def current_tips(self, *refs: str, as_of: str | None = None) -> list[str]:
         """Fetch these refs again and return their commits. With `is_embedded`, return their `known_tips` instead.
@@ -271,11 +245,6 @@ class SourceRemote:
             tips = list(self.refs.fetch_tips(refs).values())
         return [self.objects.resolve(tip) or tip for tip in tips]  # An annotated tag counts as its commit.
 
-    def listed_at(self, commit: str) -> list[str]:
-        """Return the refs that pointed to a commit when `search` listed them."""
-        listings = self._workspace.watched_refs.listings.values()
-        return sorted({ref for listing in listings for ref, tip in listing.items() if tip == commit})
-
     def revision_tips(self, revision: str, as_of: str | None = None) -> list[str]:
         """Return the `current_tips` of the branch and the tag with this name. An ID or expression has none."""
         if _is_commit_id(revision) or _ANCESTRY.fullmatch(revision) or _LOCAL_EXPRESSION.match(revision):
@@ -291,40 +260,37 @@ class SourceRemote:
         listing = list_refs(*prefixes)
         return {ref: listing[ref] for glob in globs for ref in sorted(listing) if fnmatchcase(ref, glob)}
 
-    def has_commit(self, commit: str) -> bool:
-        """Fetch a missing commit's files and return whether it exists. Raises NYL-REMOTE-UNAVAILABLE."""
-        if self.objects.resolve(commit) is not None:
-            return True
-        self._fetch_with_watched(())
-        return fetch_commit(self.repository, self.refs, commit)
+    def search(self, commit: str, patterns: Sequence[str]) -> Reachability:
+        """Check whether a commit is reachable from named refs or globs. Raises NYL-REMOTE-UNAVAILABLE."""
+        named = self.tips(*(pattern for pattern in patterns if "*" not in pattern))
+        globs = [pattern for pattern in patterns if "*" in pattern]
+        list_refs = self.refs.list_once if isinstance(self.refs, WatchingRemote) else self.refs.list
+        return search_refs(self.refs, commit, named, globs, list_refs)
 
-    def revision(self, revision: str) -> str:
-        """Return the commit of a Git revision, and fetch it if necessary. Raises NYL-SOURCE-MISSING.
+    def listed_at(self, commit: str) -> list[str]:
+        """Return the refs that pointed to a commit when `search` listed them."""
+        listings = self._workspace.watched_refs.listings.values()
+        return sorted({ref for listing in listings for ref, tip in listing.items() if tip == commit})
 
-        A name is looked up among the remote's branches and tags. For the project's repository, the clone is tried next.
-        """
-        if _LOCAL_EXPRESSION.match(revision):
-            return self._evaluate(revision, revision)
-        if relative := _ANCESTRY.fullmatch(revision):
-            return self._ancestor(self.revision(relative[1]), relative[2], revision)
-        if _is_commit_id(revision):
-            return self._require_commit(revision)
-        ref = self.revision_ref(revision)
-        if commit := self.objects.resolve(self.tips(ref).get(ref, "")):
-            self._keep_for_offline_use(ref, commit)
-            return commit
-        local = self._local_revision(revision) if self.is_project else None
-        if local is None:
-            raise self._missing_error(f"Revision {revision} was not found in {self.description}.", revision)
-        return local
+    def is_branch_tip(self, commit: str, as_of: str | None) -> bool:
+        """Check whether one of the remote's branches points to the commit. `current_tips` explains `as_of`."""
+        if self._workspace.is_local:  # Offline, the known tips may be as outdated as the commit.
+            return False
+        is_default = commit in self.current_tips(self.default_pattern, as_of=as_of)
+        return is_default or commit in self.refs.list(f"{_BRANCHES}*").values()
 
-    def pinned(self, commit: str, revision: str) -> str:
-        """Fetch and return the commit at which a branch or tag is pinned. Raises NYL-SOURCE-MISSING."""
-        # A pin is usually a few commits behind the checkout, and one fetch then connects it to its branch.
-        fetch_nearby(self.refs, commit, self.known_tips(self._candidate_refs(revision)))
-        if self.objects.resolve(commit) is None:
-            self.tips(self.revision_ref(revision))
-        return self._require_commit(commit)
+    def has_dropped_history(self, commit: str, tips: Mapping[str, str]) -> bool:
+        """Check whether a force push removed a commit, or one that it is based on, from the refs in `tips`."""
+        if not isinstance(self.refs, WatchingRemote):
+            return False
+        # The reflogs of the remote-tracking branches show which part of the commit's history the remote once had.
+        once_on_remote = set[str]()
+        for ref in tips:
+            branch = self.spelled(ref)
+            if tracking_ref := self.refs.tracking_ref(branch):
+                once_on_remote.update(last_shared_commits(self.repository, commit, tracking_ref))
+        # The search returns None if the history is unavailable, which does not count as dropped.
+        return any(search_history(self.refs, ancestor, tips.values()) is False for ancestor in once_on_remote)
 
     @property
     def default_pattern(self) -> str:
@@ -351,6 +317,42 @@ class SourceRemote:
         if pattern != _DEFAULT_BRANCH:
             return pattern
         return self.refs.default_branch() or f"{pattern}, which does not point to a branch"
+
+    @cached_property
+    def attached_branch(self) -> str | None:
+        """The full name of the checked-out branch; None if HEAD is detached."""
+        name = self.repository.git("symbolic-ref", "--quiet", "HEAD").stdout
+        return name.decode(errors="surrogateescape").strip() or None
+
+    @cached_property
+    def branch_names(self) -> tuple[str, ...]:
+        """The full name of the checked-out branch, or the names that CI variables give a detached checkout."""
+        if self.attached_branch:
+            return (self.attached_branch,)
+        refs = []
+        for name in filter(None, map(self._workspace.environ.get, _BRANCH_VARIABLES)):
+            with suppress(NylError):  # Buildkite names the branch of a fork `owner:branch`.
+                branch_ref, *_ = self._candidate_refs(name.removeprefix(_BRANCHES))
+                refs.append(branch_ref)
+        return tuple(ref for ref in refs if ref.startswith(_BRANCHES))
+
+    @cached_property
+    def checkout_branch(self) -> str | None:
+        """The full name of the checkout's branch, if known. A CI variable counts if the remote has that branch."""
+        on_remote = (ref for ref in self.branch_names if self.fetched_tips([ref]) or self.refs.list(ref))
+        return self.attached_branch or next(on_remote, None)
+
+    def update_step(self, ref: str, tip: str) -> str:
+        """Return the instruction that updates the checkout to a branch's tip."""
+        branch = self.spelled(ref).removeprefix(_BRANCHES)
+        remote = remote_name(self.repository)
+        if remote is None:
+            return f"run `git switch {shlex.quote(branch)}` and try again"
+        if self._workspace.is_local:
+            return f"run `git rebase --autostash {tip}` and try again"
+        is_fast_forward = is_ancestor(self.repository, self._workspace.head or tip, [tip])
+        option = "" if is_fast_forward else "--rebase "
+        return f"run `git pull {option}{shlex.quote(remote)} {shlex.quote(branch)}` and try again"
 
     def _fetch_with_watched(self, refs: Sequence[str]) -> None:
         """Fetch these refs and the watched ones together, except those that this command has already fetched."""

@@ -47,8 +47,8 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
     except NylError as error:
         return Corrections(warnings=(_warning(preview, None, error),))
     other_environments = ForeignProducers(invocation.states, invocation.workspace.worktree.declared, preceding={})
-    declared = {name: unit for unit in prepared.units.values() for name in unit.rendered.former_names}
-    declared.update(prepared.units)
+    by_former_name = {name: unit for unit in prepared.units.values() for name in unit.rendered.former_names}
+    declared = {**by_former_name, **prepared.units}
     documents = dict[str, DesiredUnit]()
     warnings = list[Diagnostic]()
     for name, newest in ledger.recorded.items():
@@ -57,14 +57,14 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
         if unit is None or not _can_replace(unit, recorded):
             continue
         try:
-            values = _Values(ledger, other_environments, unit, recorded)
-            documents[name] = _corrected(prepared, unit, recorded, values)
+            resolver = _ReferenceResolver(ledger, other_environments, unit, recorded)
+            documents[name] = _corrected(prepared, unit, recorded, resolver)
         except NylError as error:
             warnings.append(_warning(preview, name, error))
     return Corrections(documents, tuple(warnings))
 
 
-class _Values(Struct, frozen=True):
+class _ReferenceResolver(Struct, frozen=True):
     """Reads the references of one corrected unit."""
 
     ledger: Ledger
@@ -72,7 +72,7 @@ class _Values(Struct, frozen=True):
     unit: CheckedUnit
     recorded: DesiredUnit
 
-    def of(self, reference: Reference) -> Any:
+    def resolve(self, reference: Reference) -> Any:
         """Return the producer's current value, or else the recorded one. Raises NYL-VALUE-UNRESOLVED."""
         try:
             return self._producer(reference.producer.seen_from(self.ledger.snapshot.environment)).value(reference)
@@ -123,7 +123,9 @@ def _can_replace(unit: CheckedUnit, recorded: DesiredUnit) -> bool:
     return rendered.kind != SCRIPT_KIND or "teardown" in rendered.spec
 
 
-def _corrected(prepared: PreparedEnvironment, unit: CheckedUnit, recorded: DesiredUnit, values: _Values) -> DesiredUnit:
+def _corrected(
+    prepared: PreparedEnvironment, unit: CheckedUnit, recorded: DesiredUnit, resolver: _ReferenceResolver
+) -> DesiredUnit:
     """Return the recorded document with the declared unit's spec and files.
 
     Raises NylError if a reference cannot be resolved, or if the new teardown would miss recorded resources, because a
@@ -138,7 +140,7 @@ def _corrected(prepared: PreparedEnvironment, unit: CheckedUnit, recorded: Desir
         from nyl.units.publication.copies import check_same_place
 
         check_same_place(recorded.spec, prepared.rendered.source_project.project)
-    resolved = substitute(spec, {reference.pointer: values.of(reference) for reference in unit.references})
+    resolved = substitute(spec, {reference.pointer: resolver.resolve(reference) for reference in unit.references})
     # A driver may add further inputs to the spec. `completions` always computes them, so it does not return None.
     complete = completions(prepared.name, prepared.rendered.source_project)
     completion = complete(unit, resolved)

@@ -98,7 +98,8 @@ def creation_edit(
     from nyl.project.editing.new_environments import new_environment_spec
 
     check_resource_name(name)
-    for location in _locations(project, what, name):
+    if existing := _locations(project, what, name):
+        location = existing[0]
         message = f"The {what} {name} is already declared at {location}."
         raise NylError(Code.NAME_TAKEN, message, "choose another name", location=location)
     path = posixpath.join(resource_directory(project, tree, what), f"{name}.yaml")
@@ -163,14 +164,14 @@ def without_document(data: bytes, line: int) -> bytes | None:
     """Remove the YAML document at a line. Return None if no document remains."""
     lines = data.splitlines(keepends=True)
     separators = [number for number, text in enumerate(lines) if _SEPARATOR.match(text)]
-    before = [number for number in separators if number < line - 1]
-    after = [number for number in separators if number >= line]
-    if before:
-        kept = [*lines[: before[-1]], *(lines[after[0] :] if after else [])]
-    else:
-        kept = lines[after[0] + 1 :] if after else []
-    content = [text.strip() for text in kept]
-    return b"".join(kept) if any(text and not text.startswith((b"#", b"---")) for text in content) else None
+    index = line - 1
+    own_separator = max((number for number in separators if number < index), default=None)
+    next_separator = min((number for number in separators if number > index), default=len(lines))
+    is_first = own_separator is None
+    kept = lines[next_separator + 1 :] if is_first else lines[:own_separator] + lines[next_separator:]
+    stripped = [text.strip() for text in kept]
+    has_document = any(text and not text.startswith((b"#", b"---")) for text in stripped)
+    return b"".join(kept) if has_document else None
 
 
 def _locations(project: Project, what: Editable, name: str) -> list[Location]:
