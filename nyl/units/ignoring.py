@@ -1,7 +1,7 @@
 """Match paths against ignore files with `.dockerignore` semantics.
 
 Patterns are relative to the context directory. Later patterns override earlier ones, and a pattern that matches a
-directory applies to its contents.
+directory applies to its contents. For example, `docs` followed by `!docs/api.md` ignores all other files in `docs`.
 """
 
 import posixpath
@@ -15,6 +15,7 @@ _GLOBSTAR = re.compile(r"\*\*/?(\*\*(/|\Z))*")
 
 _SPECIAL_IN_PATTERN = re.compile(r"[*?[\\]")
 _SPECIAL_ONLY_IN_REGEX = frozenset(".+()|{}$]^")
+"""Characters that a pattern matches literally, such as the dot in `*.md`, and that a regex must escape."""
 
 
 class IgnoreFileInvalid(Exception):
@@ -27,7 +28,7 @@ class _Rule:
     matches: re.Pattern[str]
     """Matches a path if the pattern matches that path or one of its parent directories."""
     is_negated: bool
-    """Whether the pattern is negated with `!`."""
+    """Whether the line starts with `!`, which includes the matching paths again."""
 
     def may_match_inside(self, directory: str) -> bool:
         """Return whether the pattern could match a path in a directory that it does not match itself."""

@@ -100,7 +100,8 @@ def _is_up_to_date(project: Project, plan: EnvironmentReport) -> bool:
     is_promotion_source = any(path.from_environment == plan.environment for path in project.promotion_paths.values())
     if is_promotion_source:
         plan = replace(plan, state_changes=False)
-    # The exit code must not count a dropped repair as waiting. Any other waiting unit still shows in its action.
+    # Remove the waiting repairs, and `exit_hints`, which would still report them as exit code 2. Other waiting units
+    # stay in the plan, so they still count.
     plan = replace(plan.without_waiting_repairs(), exit_hints=())
     # Decide in the same way as the Action's output `up-to-date`, which is derived from the JSON report.
     json_report = report_document(Report(ReportKind.PLAN, environments=(plan,)))

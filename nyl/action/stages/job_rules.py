@@ -34,6 +34,7 @@ class WorkflowFacts(Struct, frozen=True):
 
     stages: Sequence[Sequence[str]]
     producers: Mapping[str, Set[str]]
+    """Environment -> the environments that it depends on."""
     available: Set[str]
     """The environments whose state is readable and whose lease is free.
 
@@ -77,12 +78,13 @@ def reason_to_plan_later(
 ) -> str | None:
     """Return why a plan made now could be outdated when the environment's stage starts, or None.
 
-    An environment that is not in `decided` is planned by another job, so it may have work. `units_of` returns None for
-    an environment that cannot be read. It and `has_work` are called only if an earlier environment may have work.
+    `decided` has the jobs chosen so far. An environment that it lacks is planned by another job, so it may have work.
+    `units_of` returns None for an environment that cannot be read. `units_of` and `has_work` are called only if an
+    earlier environment may have work.
     """
     earlier = earlier_environments(name, deployment.stages)
-    # The earlier stages count too, because an older workflow that is deploying one of them goes on to this environment.
-    # One that holds no lease yet needs no rule: when its job starts, it stops if a newer commit undoes its work.
+    # Check the earlier stages too: if an older workflow run is deploying `dev`, it will go on to change `prod`. An
+    # older run that has no lease yet is not detected, but its job stops if a newer commit undoes its work.
     if unavailable := [each for each in (*earlier, name) if each not in deployment.available]:
         return f"{enumerated(unavailable)} has a run in progress or no readable state"
     may_change = [each for each in earlier if decided.get(each) is not Jobs.NONE]

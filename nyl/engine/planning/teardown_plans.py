@@ -99,8 +99,8 @@ def _plan_environment(
     recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
-    # A teardown by name proceeds with a warning despite `deletionPolicy: Retain`, and despite declared consumers if
-    # the unit will be created again.
+    # `--unit db` destroys `db` even if it has `deletionPolicy: Retain`. If `db` will be created again, its consumers do
+    # not prevent the teardown either. Both cases get a warning.
     forced_teardown_warnings = tuple(request_warnings(ledger, named or frozenset()))
     # `preview` decides whether each teardown could start, and stores the decisions in `lifecycle`. Nothing runs, so
     # `deletions` collects them with an empty outcome.
@@ -116,7 +116,7 @@ def _plan_environment(
     if recorded_units.source_commit:
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
-    # A teardown that cannot start destroys nothing, so `without_refused` drops its override warning.
+    # A teardown that cannot start destroys nothing, so `without_refused` drops the warning that it is forced.
     denied_by_policy = [row.unit for row in rows if plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(

@@ -3,13 +3,14 @@
 The first `up` creates the preview's state from an EnvironmentTemplate, and each later one renews its expiry. Usually
 one reconcile is enough, but `_deploy` adds others so that no operator is needed:
 
-1. If a Command gives up a claim, it is torn down first. Its new receipt would make nyl forget the old teardown.
+1. Suppose that a Command's `claims` change from `db/a` to `db/b`. nyl tears a Command down with the spec of its last
+   success, so after the deployment it could no longer delete `db/a`. The Command is therefore torn down first.
 2. The commit is deployed, and removed units are torn down.
 3. If step 2 finds that a Command was renamed without `movedFrom`, the old unit is torn down, and the new one runs
    again. Otherwise, another reconcile recreates any declared unit that step 2 has torn down.
 
 `revival.py` computes the state changes for these steps. Each reconcile returns a `section` of a report, and the
-sections are combined into one.
+sections are combined into one. `lookup`, which finds the approvers, is only passed on to each reconcile.
 """
 
 from collections.abc import Iterator, Mapping, Set
@@ -90,6 +91,7 @@ def _deploy(
     template_name: str | None,
     existing: StateSnapshot | None,
 ) -> EnvironmentReport:
+    """Validate the template, create the state if there is no `existing` one, and take the three steps."""
     workspace = states.workspace
     (name,) = request.selection.names
     commit = head_commit(workspace)
@@ -114,14 +116,14 @@ def _deploy(
         _check_template(session.snapshot, template.name)
         _check_publication_unmoved(session.snapshot, project)
         renewed = replace(record, expires_at=workspace.clock.now() + template.ttl)
+        # `revive` withdraws the unfinished teardowns that would obstruct the deployment.
         write_record(transaction, session, "preview-up", renewed, (commit,), partial(revive, declared=declared))
 
     request = replace(request, deletions=replace(request.deletions, teardown=True))
     # 1. Tear down the Commands that give up a claim.
     claim_section = _tear_down_for_lost_claims(states, request, lookup, record, units, existing) if existing else None
-    # A section has no run ID if it failed early. Deploying now would make nyl forget the old teardowns.
     if claim_section is not None and _failed_before_run(claim_section):
-        return claim_section
+        return claim_section  # deploying now would replace the specs that the teardowns need
     # 2. Deploy the commit.
     section = _reconcile_despite_removal(states, request, lookup, record, renew)
     # 3. Finish the work that one run cannot do.
@@ -160,7 +162,8 @@ def _tear_down_for_lost_claims(
 
     started = (document for ref in snapshot.runs.values() for document in ref.desired.values())
     if any(document.unit.kind == SCRIPT_KIND and "claims" in document.spec for document in started):
-        # The claims of an unfinished run reach the state only with its import. A run that tears down no unit does that.
+        # An unfinished run has started a Command with claims, which reach the state only when that run is imported.
+        # To import it, run a reconcile that has nothing to tear down.
         import_section = tear_down(frozenset())
         after_import = _refetch_state(states, snapshot.environment)
         if import_section.run is None or after_import is None:
@@ -173,7 +176,7 @@ def _tear_down_for_lost_claims(
 def _reconcile_despite_removal(
     states: States, request: ReconcileRequest, lookup: ApproverLookup | None, record: PreviewRecord, renew: LeaseHook
 ) -> EnvironmentReport:
-    """Reconcile the preview. If a removal had the lease that this run waited for, create the preview again."""
+    """Reconcile the preview. If it was removed while this run waited for the lease, create it again and retry once."""
     (name,) = request.selection.names
     (section,) = reconcile(states.workspace, request, lookup, renew).environments
     if _was_removed(section):
@@ -240,7 +243,7 @@ def _tear_down_renamed(
 def _forgotten_teardown_warnings(
     before: StateSnapshot, units: Mapping[str, RenderedUnit], section: EnvironmentReport
 ) -> Iterator[Diagnostic]:
-    """Warn about the Commands whose new receipt has made nyl forget an earlier teardown."""
+    """Warn about each Command that was deployed with another teardown than `before`, whose old one will never run."""
     for row in section.units:
         if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
             continue
@@ -277,6 +280,7 @@ def _refetch_state(states: States, name: str) -> StateSnapshot | None:
 
 
 def _failed_before_run(section: EnvironmentReport) -> bool:
+    """Return whether a reconcile failed before it had a run ID, for another reason than the preview's removal."""
     return section.run is None and not _was_removed(section)
 
 
@@ -351,5 +355,5 @@ def _create_state(states: States, request: ReconcileRequest, record: PreviewReco
         store.initialize(InitRequest(identity, runner_name(workspace.environ), nyl.__version__, preview=record))
     except NylError:
         states.invalidate()
-        if states.preview(name) is None:  # otherwise another `up` was first, and the lease decides
+        if states.preview(name) is None:  # otherwise, a concurrent `up` has created the state
             raise

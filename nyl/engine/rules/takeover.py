@@ -4,11 +4,11 @@ Suppose that a run is killed after it has deployed `db`, and while it executes `
 `db`, and only a start record for `app`. The next run imports the receipt of `db`, and marks `app` as uncertain.
 
 1. `take_over` creates a `Takeover`, with a `DeadRunEntry` for each unit in each dead run.
-2. The run calls `Takeover.settle` for each unit. Here, to "settle" a unit means to import its entries.
-3. That asks `decide_import` for the outcome, and returns the "documents", the unit's desired and observed records.
+2. The new run imports each unit with `Takeover.settle`. The name is unrelated to a settled environment.
+3. `settle` asks `decide_import` for the outcome, and returns the unit's *documents*: its desired and observed records.
 
-An entry is "outdated" if the unit's state has changed since the dead run read it. Its result is then not applied.
-If the unit was marked uncertain in the meantime, the entry's result is "late". A late result is kept as "evidence" on a
+An entry is *outdated* if the state has a newer change to the unit than the dead run read. Its result is then not
+applied. If that change marked the unit uncertain, the result is *late*. A late result is kept as *evidence* on a
 separate Git ref, where `rules.evidence` lists it for `nyl recover`.
 
 See docs/operations/recovery.md.
@@ -60,13 +60,13 @@ class DeadRunEntry(Struct, frozen=True):
     key: str
     """The execution key that the run started the unit with."""
     document: DesiredUnit | None = None
-    """The start record."""
+    """The start record: the unit's desired document, as the run pushed it before it started the unit."""
     checkpoint: Checkpoint | None = None
     approval: Data | None = None
     wait: TeardownWait | None = None
     """The last recorded progress of a teardown that has started and continues in a later run."""
     is_local: bool = False
-    """Whether a --local run recorded it. No lease ordered it before or after the results on the remote."""
+    """Whether the run used --local. It held no lease on the remote, so its order among the remote's runs is unknown."""
 
     @property
     def work(self) -> Work:
@@ -112,10 +112,11 @@ class ImportOutcome(Enum):
 
 
 class ImportDecision(Struct, frozen=True):
-    """How to import an entry. `reason` is set if the import itself makes the unit uncertain, and explains why."""
+    """How to import an entry."""
 
     fate: ImportOutcome
     reason: str = ""
+    """Why the import makes the unit uncertain. It is empty otherwise, even if the run itself recorded `uncertain`."""
     superseded: bool = False
     """Whether the unit's inputs have changed since the result was recorded."""
 
@@ -132,16 +133,19 @@ class ImportedDocuments(Struct, frozen=True):
 
 
 class Takeover(Struct, dict=True):
-    """Imports each entry of the dead runs once. `at` is the time of the takeover."""
+    """Imports each entry of the dead runs once, and collects what the new run reports about them."""
 
     environment: str = ""
     at: Instant | None = None
+    """The time of the takeover."""
     runs: Mapping[str, RunRef] = {}
     """The dead runs."""
     breaks: tuple[Break, ...] = ()
     """The records of operators who broke a run's lease."""
     newer: Mapping[str, frozenset[str]] = {}
-    """Run -> the units for which its entries are outdated."""
+    """Dead run -> the units that have a newer change in the state, so that the run's entries are outdated."""
+
+    # `settle` fills in the remaining fields.
     imported: set[str] = field(default_factory=set)
     """Units whose receipt comes from a dead run."""
     recovered: set[str] = field(default_factory=set)
@@ -178,7 +182,7 @@ class Takeover(Struct, dict=True):
         return (document.unit.api_version, document.unit.kind) if document else None
 
     def settle(self, unit: str, key: str | None, snapshot: StateSnapshot) -> ImportedDocuments | None:
-        """Return the documents to import for a unit, if any. `key` is its current execution key, if it has one."""
+        """Import a pending unit, and return its new documents, if any. `key` is its current execution key, or None."""
         entries = self._entries.pop(unit, ())
         if not entries:
             return None
@@ -194,7 +198,8 @@ class Takeover(Struct, dict=True):
             return None
 
         desired = snapshot.desired.get(unit)
-        # Outdated entries must leave no trace in the documents, so they are used only if there is no other entry.
+        # The newest entry decided the outcome, but earlier entries can contribute to the documents. Leave out the
+        # outdated ones, unless all are outdated.
         up_to_date = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(up_to_date or entries, desired, observed)
         documents: ImportedDocuments | None
@@ -324,7 +329,7 @@ def decide_import(entry: DeadRunEntry, key: str | None, recorded: ObservedUnit |
     """Decide how to import an entry.
 
     `key` is the unit's current execution key, or None if the unit is blocked, held or deselected. `recorded` is the
-    unit's observed state. `newer` is true if the entry is outdated.
+    unit's observed document in the state. `newer` is true if the state has a newer change, so the entry is outdated.
     """
     if newer:
         return _decide_outdated(entry, recorded)
@@ -448,9 +453,10 @@ def _entry_to_import(
 def _with_attempts_since_stored_receipt(
     document: DesiredUnit, desired: DesiredUnit | None, observed: ObservedUnit | None
 ) -> DesiredUnit:
-    """Rebuild a start record if its `attempts`, the executions since a receipt, refer to the wrong receipt.
+    """Return a start record whose `attempts`, the executions since a receipt, count from the receipt in the state.
 
-    They may refer to the receipt of an earlier dead run, but an uncertain unit keeps the receipt in the state.
+    Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
+    counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
     """
     follows_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
     return start_record(document, desired, observed) if follows_other_receipt else document

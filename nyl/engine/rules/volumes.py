@@ -37,10 +37,13 @@ class VolumeGuard(Enum):
     UNPROTECTED = auto()
     """Those that the published manifests do not protect with a sync option such as `Prune=false`."""
     ALL = auto()
-    """For `nyl rollback`. Argo CD obeys the option in the cluster, and a failed run may not have deployed it there."""
+    """Protected ones too, as in `nyl rollback`: a failed run may have published `Prune=false` without deploying it.
+
+    Argo CD obeys only the option that the object has in the cluster.
+    """
 
     def stopped(self, changes: Iterable[ResourceChange]) -> list[ResourceChange]:
-        """Return the changes that need the digest."""
+        """Return the changes that make the unit wait until a person approves the digest."""
         if self is VolumeGuard.NONE:
             return []
         if self is VolumeGuard.ALL:

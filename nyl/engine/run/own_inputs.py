@@ -56,9 +56,9 @@ class OwnInputs(Struct, frozen=True):
     prepared: PreparedEnvironment
     objects: ObjectReader
     inputs: KeyInputs
-    """Returns a unit's files, variable names and fingerprint. None if a fingerprint command has no slot to run in."""
+    """A function that returns a unit's files, variable names and fingerprint, or None if that needs a missing slot."""
     complete: CompletionOf
-    """Returns a spec as its driver completes it. None if there are no slots and the result is not cached."""
+    """A function that has the driver complete a spec. Without slots, it returns a cached result or None."""
     promotions: Promotions = Promotions()
     """The values that were promoted to this environment. They count as own inputs."""
 

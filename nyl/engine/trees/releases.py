@@ -53,6 +53,7 @@ class _Rendering(Struct, frozen=True):
 
     target: EffectiveTarget | None
     group: str | None
+    """The name of the Release's ApplicationGroup, if it has one."""
     release: str
     objects: Sequence[DirectObject]
     warnings: tuple[Diagnostic, ...]
@@ -60,7 +61,7 @@ class _Rendering(Struct, frozen=True):
 
     @property
     def text(self) -> bytes:
-        """The objects as a YAML stream, byte-identical to their files in a tree."""
+        """The objects as a YAML stream, byte-identical to the files that the target would publish."""
         return _SEPARATOR.join(obj.content for obj in self.objects)
 
     def report(self, operation: str, extra: dict[str, Any], *more: Diagnostic, exit_hint: Exit = Exit.OK) -> Report:
@@ -154,7 +155,7 @@ def _external_source(workspace: Workspace, path: Path, allow_plain: bool) -> Dir
 
 def _render_objects(workspace: Workspace, request: ReleaseRequest, allow_plain: bool = False) -> _Rendering:
     input_choice = InputChoice(_overrides(request), request.group, request.defaults_only)
-    carry_files = open_carry_files(workspace)
+    carry_files = open_carry_files(workspace)  # untracked files that a target reads with `carryFileFromWorktree`
     with closing(worktree_session(workspace, request.options, carry_files)) as session:
         resolved_target = select_target(session.declarations, request.target) if request.target is not None else None
         declared_target = resolved_target.target if resolved_target else None
@@ -191,7 +192,7 @@ def _published_files_reader(
 
 
 def _no_published_files() -> PublicationState:
-    """Never called, because only a target can bind an input to published files."""
+    """Never called, because only a target can take an input from published files."""
     raise AssertionError("without a target there are no bindings")
 
 

@@ -1,4 +1,16 @@
-"""Determine a target's groups, Releases and inputs, and create the rendering jobs."""
+"""Determine which Releases a target renders, and with which inputs. The result is unrelated to `nyl plan`.
+
+A *target* is a DeploymentTarget, such as `staging`. It renders Releases for one cluster, and publishes the manifests to
+a Git branch. It selects ApplicationGroups, or *groups*. A group, such as `shop`, has the Releases in one directory of
+the project, or of another repository if the group is *remote*. Rendering `staging` takes three steps:
+
+1. `plan_target` finds its groups and their Releases, such as `shop/web`.
+2. `TargetPlan.inputs` resolves its *bindings*. Each gives one input of a Release a value, such as `{value: 3}`, or
+   says where to read one, such as `fromFile`.
+3. `release_jobs` returns a *job* for each Release, with all that is needed to render it. `compiler.py` runs the jobs.
+
+All steps read the project's files and declarations through a `RenderSession`.
+"""
 
 import hashlib
 import posixpath
@@ -40,21 +52,26 @@ class TargetPlan(Struct, frozen=True, dict=True):
     groups: Mapping[str, ApplicationGroup]
     """The enabled groups, by name."""
     disabled: frozenset[str]
+    """The names of the groups that the target selects, but that are disabled."""
     releases: Mapping[ReleaseAddress, GroupRelease]
     remote: RemoteReleases
+    """Reads the files of remote groups."""
     warnings: tuple[Diagnostic, ...] = ()
     missing_sources: tuple[NylError, ...] = ()
+    """An error for each group whose directory is missing. The manifests can then be compared, but not written."""
 
     def unreadable(self) -> Iterator[Unreadable]:
-        """Yield the unreadable declarations of the project and its remote groups."""
+        """Yield the declarations that could not be read, so that their manifests are not removed by mistake."""
+        # `foreign` includes the documents of unknown API groups.
         yield from self.session.project.unreadable(foreign=True)
         for group in self.groups.values():
             yield from self.remote.unreadable(group)
+        # These files were read as Git stores them, because their Git filter is not set up.
         yield from dict.fromkeys(self.session.unfiltered)
 
     @cached_property
     def folders(self) -> dict[ReleaseAddress, str]:
-        """Each Release's directory, relative to the prefix."""
+        """The directory of each Release's manifests, relative to the target's `pathPrefix` on its branch."""
         return {
             address: release_folder(release.group.output_path, release.document.name)
             for address, release in self.releases.items()
@@ -64,19 +81,23 @@ class TargetPlan(Struct, frozen=True, dict=True):
     def binding_context(self) -> BindingContext:
         """The context for resolving the target's bindings."""
         session = self.session
-        own_url = own_place(session.repository)
+        own_url = own_place(session.repository)  # identifies the project's own repository
         repositories = session.declarations.repositories
         folders = frozenset(self.folders.values())
         return BindingContext.within(session.project, self.target.target, repositories, folders, own_url)
 
     def inputs(self, open_state: Callable[[], PublicationState], units: UnitValues | None = None) -> ResolvedInputs:
-        """Resolve all inputs with `resolve_inputs`. Without `units`, `fromUnit` bindings are rejected."""
+        """Return the values of all Releases' inputs.
+
+        `open_state` opens the files that the target has already published, not nyl's state. `units` has the values for
+        `fromUnit` bindings, which are rejected without it.
+        """
         context = replace(self.binding_context, units=units)
         documents = {address: release.document for address, release in self.releases.items()}
         return resolve_inputs(context, documents, self.disabled, input_sources(self.session, open_state))
 
     def sources(self) -> dict[str, str]:
-        """Return the digests of the project files that configure the target."""
+        """Return the SHA-256, by path, of nyl.toml and of the files that declare the target and what it uses."""
         declarations = self.session.declarations
         target = self.target
         locations = [target.target.location, target.cluster.location, target.argocd.location]
@@ -94,7 +115,7 @@ class TargetPlan(Struct, frozen=True, dict=True):
         return {path: hashlib.sha256(content).hexdigest() for path, content in contents.items()}
 
     def _repositories(self) -> Iterator[RepositoryLocation | None]:
-        """Yield the repositories of the publication, groups and bindings."""
+        """Yield the repositories that the target publishes to, and that its groups and `fromGit` bindings read."""
         target = self.target.target
         yield target.publication.repository
         yield from (group.source.repository for group in self.groups.values())
@@ -104,12 +125,12 @@ class TargetPlan(Struct, frozen=True, dict=True):
 
 
 def plan_target(session: RenderSession, target: DeploymentTarget) -> TargetPlan:
-    """Render a target's groups and find their Releases.
+    """Render the templates in a target's groups, and find the groups' Releases.
 
-    Raises group errors, NYL-TARGET-OVERLAP and NYL-RELEASE-TAKEN.
+    Raises the errors of invalid groups, NYL-TARGET-OVERLAP and NYL-RELEASE-TAKEN.
     """
     problems = Problems()
-    effective = effective_target(session.declarations, target)
+    effective = effective_target(session.declarations, target)  # adds its Cluster, Argo CD instance and values
     own_url = own_place(session.repository)
     for overlap in overlaps_of(target, session.declarations.targets.values(), own_url):
         problems.add(overlap)
@@ -145,7 +166,7 @@ def plan_target(session: RenderSession, target: DeploymentTarget) -> TargetPlan:
 
 
 def input_sources(session: RenderSession, open_state: Callable[[], PublicationState]) -> InputSources:
-    """Return the session's input sources. `open_state` is called only if a binding needs it."""
+    """Return the readers of the files that bindings name. `open_state` is called only if a binding needs it."""
     tree = session.tree
     vendor = session.vendor_folder
     return ProjectSources(tree, session.git_files, session.carry_files, open_state, session.artifacts, vendor)
@@ -201,6 +222,7 @@ class _JobFactory:
         project: ExpansionProject,
         values: Mapping[str, Any] | None,
     ) -> str:
+        """Hash a job's settings and the file that declares its Release. A cached rendering is found by this key."""
         cluster = self._plan.target.cluster
         entry = source.tree.entry(source.entry_file)
         preview = self._preview_scope(release)
@@ -218,8 +240,8 @@ class _JobFactory:
 
 
 def excluded_source_directories(session: RenderSession) -> tuple[str, ...]:
-    """Return the directories excluded from the source, without trailing slashes."""
+    """Return the cache, vendor and rendered output directories, without trailing slashes. Include globs skip them."""
     tree = session.tree
-    rendered_indexes = tree.files((INDEX,))
+    rendered_indexes = tree.files((INDEX,))  # each directory of rendered output has a `_nyl/index.json`
     excluded = excluded_directories(rendered_indexes, tree.project_folder, session.project.config)
     return tuple(folder.rstrip("/") for folder in excluded)

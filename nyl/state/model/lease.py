@@ -2,12 +2,12 @@
 
 Suppose that run A starts `db`, and its runner dies. The lease is `HELD` until its deadline, and then `EXPIRED`. Only a
 command that imports dead runs can then take it. Had A started nothing, the lease would be `FREE` after its deadline.
-Two other cases have their own terms:
 
-* The run pushes its transition commit. The lease is then "landed", and lists the dead runs that the transition imported
-  as `consumed`. All these runs are "recorded": their refs only await deletion.
-* An operator breaks the lease. The next lease carries that break in its tuple `taken_over`. The break is "unrecorded"
-  until a transition commit includes it.
+A run that ends normally pushes its transition commit, which sets the lease to `LANDED`. That run and the dead runs that
+it imported, `lease.consumed`, are then *recorded*: their results are in the state, and their refs only await deletion.
+
+`nyl lease break` sets the lease to `BROKEN`, and stores a `Break` in `lease.broken`. The next lease carries it in
+`lease.taken_over`. A break is *unrecorded* until a transition commit includes it.
 
 Deadlines use the wall clock, because other machines read them.
 """
@@ -31,11 +31,11 @@ class LeaseAvailability(StrEnum):
     HELD = "held"
     """A run may be alive, so no operation can take the lease."""
     EXPIRED = "expired"
-    """A run that passed its deadline and recorded something that is not imported."""
+    """A run passed its deadline, and left something to import."""
     BROKEN = "broken"
-    """A lease that an operator broke, whose run is not imported."""
+    """An operator broke the lease, and its run is not imported yet."""
     UNIMPORTED = "unimported"
-    """A run that finished and left results that are not imported."""
+    """A run finished, and left results to import."""
 
 
 class Holder(Struct, frozen=True):
@@ -53,9 +53,9 @@ class LeaseAssessment(Struct, frozen=True):
     status: LeaseAvailability
     holder: Holder | None = None
     stale_runs: tuple[str, ...] = ()
-    """The runs that have nothing left to import. The next holder deletes their refs."""
+    """The dead runs that have nothing left to import. The next holder deletes their refs."""
     dead_runs: tuple[str, ...] = ()
-    """The runs that the next holder must import. The function `dead_runs` also includes the stale ones."""
+    """The other dead runs, which the next holder must import. The function `dead_runs` returns both groups."""
 
     @property
     def free(self) -> bool:
@@ -73,7 +73,8 @@ def assess_lease(
 ) -> LeaseAssessment:
     """Determine the lease status from a lease and the run refs fetched with it.
 
-    `signalled` are the dead runs that were sent a hold and did not record it. They must be imported too.
+    While a run has the lease, `nyl hold` sends its hold to that run instead of writing it to the state. `signalled` are
+    the runs that died before they wrote such a hold. They must be imported even if they started no unit.
     """
     recorded = recorded_runs(lease, _commits(runs))
     remaining = {run: ref for run, ref in runs.items() if run not in recorded}
@@ -84,7 +85,7 @@ def assess_lease(
         return LeaseAssessment(status, holder, stale_runs=stale, dead_runs=tuple(sorted(to_import)))
 
     if lease and lease.state is LeaseState.BROKEN:
-        # This ends every run: any run other than the holder had already lost the lease.
+        # No run is alive: the break ends the holder, and every other run had already lost the lease.
         return awaiting_import(LeaseAvailability.BROKEN, _broken_holder(lease))
     live_holder = _live_holder(lease, remaining, now)
     if live_holder:
@@ -114,7 +115,7 @@ def recorded_runs(lease: Lease | None, runs: Mapping[str, str]) -> frozenset[str
 
 
 def breaks_of(lease: Lease | None) -> tuple[Break, ...]:
-    """Return a lease's unrecorded breaks, oldest first. Their runs are dead regardless of their deadlines."""
+    """Return the breaks that the lease itself carries, oldest first. Their runs are dead whatever their deadlines."""
     if lease is None:
         return ()
     latest = (lease.broken,) if lease.state is LeaseState.BROKEN and lease.broken else ()
@@ -122,7 +123,7 @@ def breaks_of(lease: Lease | None) -> tuple[Break, ...]:
 
 
 def unrecorded_breaks(lease: Lease | None, runs: Mapping[str, RunRef]) -> tuple[Break, ...]:
-    """Return the unrecorded breaks on the lease and on run refs, oldest first."""
+    """Return `breaks_of(lease)` and also the breaks on the refs of runs that are not recorded, oldest first."""
     recorded = recorded_runs(lease, _commits(runs))
     on_run_refs = (break_ for run, ref in runs.items() if run not in recorded for break_ in ref.record.breaks)
     distinct = dict.fromkeys((*on_run_refs, *breaks_of(lease)))
@@ -130,7 +131,7 @@ def unrecorded_breaks(lease: Lease | None, runs: Mapping[str, RunRef]) -> tuple[
 
 
 def dead_runs(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> frozenset[str]:
-    """Return all runs that are no longer alive: those that are recorded, finished, expired or broken."""
+    """Return the runs that are recorded, finished, expired or broken, whether or not they have anything to import."""
     if lease and lease.state is LeaseState.BROKEN:
         return frozenset(runs)
     broken = {break_.run for break_ in breaks_of(lease)}
