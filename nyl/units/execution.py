@@ -212,6 +212,7 @@ def _has_method(driver: Driver, method: str) -> bool:
 def _call_driver(
     unit: ResolvedUnit, context: UnitContext, call: Callable[[], _Outcome], on_error: Callable[[str], _Outcome]
 ) -> _Outcome:
+    """Run `call`, and mask its outcome and warnings. `on_error` builds the outcome from an exception's message."""
     if context.deadline is None:
         context.deadline = time.monotonic() + unit.timeout.total_seconds()
     try:
@@ -236,6 +237,6 @@ def _call_driver(
 
 
 def _masked_fix(fix: str, masker: Masker) -> str:
-    """Keep the typed commands of a fix, unless it contains a secret."""
+    """Mask a fix. An unchanged one is returned itself, because a `Sentence` would lose its parts as a plain string."""
     text = masker.mask(writable(fix))
     return fix if text == fix else text

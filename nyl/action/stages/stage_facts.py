@@ -6,7 +6,8 @@ A merge deploys *stages* of environments in turn, such as `dev` and then `prod`;
 The public functions form three groups, in this order:
 
 1. Look up the stages, from `merge_environments` to `other_later_pipelines`.
-2. Reject a step that would deploy from the wrong branch or before its turn: the `check...` functions.
+2. Reject a step. `check_route` and `checked_branch` test the environments that the user names, and `check_branch`
+   compares the job's branch with the default one. `check_earlier_stages` rejects a step that is before its turn.
 3. Handle merges that overlap. `wait_for_runs` waits for an older commit's reconcile. `superseded_reason` and
    `moved_branch_reason` find out whether to leave the deployment to a newer commit, which *supersedes* this one.
 """
@@ -44,7 +45,10 @@ from nyl.state.model.lease import LeaseAvailability, assess_lease
 from nyl.state.storage.errors import NotInitialized
 
 _STAGE_LIMIT = re.compile(rb"if: fromJSON\(steps\.\w+\.outputs\.stages[^)]*\)\[(\d+)\]")
-"""The condition with which a generated workflow fails if the project has more stages than it has jobs."""
+"""Captures the `2` in `if: fromJSON(steps.project.outputs.stages || '[]')[2]`.
+
+A generated workflow with jobs for two stages has this condition on a step that fails if the project has a third.
+"""
 _BRANCHES = "refs/heads/"
 _FIRST_PAUSE_SECONDS = 0.5
 _LONGEST_PAUSE_SECONDS = 15.0
@@ -75,8 +79,9 @@ def project_stages(lines: Sequence[str], names: Collection[str], process: Surrou
     if limit is None or len(stages) <= limit:
         return stages
 
-    # The workflows have too few jobs. A new `terraform_remote_state` must not fail them, so such an inferred dependency
-    # orders its environments only if there is a stage to spare.
+    # The workflows have too few jobs. The cause may be a dependency that nyl infers, as from a new
+    # `terraform_remote_state`, and that must not fail them. Keep the declared dependencies and the inferred ones that
+    # fit, and warn about the others.
     declared = environment_producers(workspace, infers=False)
     accepted = rules.producers_within(limit, lines, environments, declared, with_inferred=producers)
     for name in sorted(producers):
@@ -191,13 +196,13 @@ def check_earlier_stages(environment: str, unit: str, process: Surroundings) -> 
 def wait_for_runs(
     environment: str, limit: timedelta, process: Surroundings, *, if_newest: timedelta | None = None
 ) -> bool:
-    """Wait until no run holds the environment's lease. Raises NYL-LEASE-HELD after `limit`, and state errors.
+    """Wait until no run holds the environment's lease. Return False if nothing shows that it ever had a state.
 
-    A run records its results when it ends, so a plan made before then may miss them and skip the deployment. A run that
-    starts later finds the newer commit on the branch, and stops if that commit undoes its work.
+    A run records its results when it ends, so a plan made before then may miss them and skip the deployment. Runs that
+    start after the wait find this job's commit on the branch, and stop if it undoes their work.
 
-    `if_newest` is a longer limit, which applies while the job's commit is the newest on its branch. Returns False only
-    if the environment has no state, and nothing shows that it ever had one.
+    Raises state errors, and NYL-LEASE-HELD after `limit`. While the job's commit is the newest on its branch, the
+    longer limit `if_newest` applies instead, because this job also deploys the older commits.
     """
     store = state_of(open_workspace(process), environment)
     clock = process.clock
@@ -251,8 +256,8 @@ def superseded_reason(
     """Return why the step's command left its work to a newer commit, or None if it did not or also failed."""
     errors = [diagnostic for diagnostic in diagnostics if diagnostic.severity is Severity.ERROR]
     is_superseded = exit is Exit.ERROR and all(error.code is Code.SOURCE_SUPERSEDED for error in errors)
-    # Only a reconcile counts. A plan that is superseded in part is still applied, so that frequent merges cannot
-    # prevent deployments.
+    # A command can also be superseded only in part, and then exits as waiting. Such a plan is still applied, so that
+    # frequent merges cannot prevent deployments. Only a reconcile therefore counts.
     may_be_superseded_in_part = exit is Exit.WAITING and operation is Operation.RECONCILE and not errors
     if is_superseded:
         causes = errors

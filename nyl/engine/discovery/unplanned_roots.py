@@ -136,7 +136,8 @@ def unplanned_root_warnings(changes: ChangedFiles, planned_environments: Collect
 def deleted_root_warnings(changes: ChangedFiles, stateless: Collection[str]) -> Iterator[Diagnostic]:
     """Yield NYL-ROOT-UNPLANNED for each root or stack block that was deleted, unless a plan shows its teardown.
 
-    `stateless` are the environments without nyl's state, which have no teardowns. Raises the errors of both projects.
+    `stateless` are the environments without nyl's state, which have no teardowns. Raises the project's errors at the
+    base and at the pull request's commit.
     """
     removed_block_directories = _removed_block_directories(changes)
     if not changes.deleted_modules and not removed_block_directories:
@@ -172,12 +173,14 @@ def _generated_roots(block_directories: Collection[str], known_roots: Collection
 
 
 def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> set[tuple[str, str]]:
-    """Return (unit, environment) for the pull request's units that need no warning about a `deleted` directory."""
+    """Return (unit, environment) for the pull request's units that need no warning about a `deleted` directory.
+
+    Either the unit's directory exists, so its root has only moved, or the unit is enabled and its plan fails instead.
+    """
     workspace = changes.workspace
     project = workspace.project_at(changes.commit)
     units = set[tuple[str, str]]()
     for instance in _instances(workspace, project, changes.commit):
-        # Either the root has moved with its unit, or the unit is enabled and its plan fails without the module.
         has_module = instance.directory not in deleted and changes.has_directory(instance.directory)
         if has_module or instance.is_planned:
             units.add((instance.document.name, instance.environment.name))
@@ -187,7 +190,8 @@ def _moved_or_failing_units(changes: ChangedFiles, deleted: Collection[str]) -> 
 def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[_Instance]:
     """Yield each unit that deploys a directory, once per environment, even if it is disabled or not selected.
 
-    A unit whose directory is in a pinned revision, and not in the commit itself, is skipped.
+    A unit is yielded for the environments that select it, or for all if none does. It is skipped if its directory is
+    in a pinned revision, and not in the commit itself.
     """
     sources = AnalyzedSources.at(workspace, project, commit)
     enabled_units = {name: _valid_units(project, environment) for name, environment in project.environments.items()}
@@ -197,7 +201,6 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
         if kind is None or not hasattr(driver, "source_analysis"):  # the hook that names a unit's directory
             continue
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]
-        # A unit that no environment selects is yielded for all of them.
         for environment in selecting or project.environments.values():
             unit = enabled_units[environment.name].get(document.name) if selecting else None
             # `enabled_units` lacks the disabled and unselected units, so those are rendered separately.
@@ -214,6 +217,7 @@ def _instances(workspace: Workspace, project: Project, commit: str) -> Iterator[
 def _disabled_root_warnings(
     project: Project, instances: Sequence[_Instance], changes: ChangedFiles, planned_environments: Collection[str]
 ) -> Iterator[Diagnostic]:
+    """Yield a warning for each disabled unit whose root still exists and has changes that no plan covers."""
     by_directory = defaultdict[str, list[_Instance]](list)
     for instance in instances:
         by_directory[instance.directory].append(instance)
@@ -279,6 +283,7 @@ def _has_separate_plan(project: Project, environment: str, planned_environments:
 def _undeclared_root_warnings(
     project: Project, instances: Sequence[_Instance], changes: ChangedFiles
 ) -> Iterator[Diagnostic]:
+    """Yield a warning for each changed root that has no unit at all."""
     units = [instance.unit for instance in instances]
     tree = _tree_at(changes.workspace, changes.commit)
     for directory, location in sorted(undeclared_directories(changes.workspace, project, tree, units).items()):

@@ -8,8 +8,9 @@ A spec reads another unit's value with a reference, and a promoted value with `f
 `read_references` parses the references, `check_reference` compares each with its producer, and `substitute` inserts the
 values. A `pointer` is a JSON Pointer, such as `/variables/host`. See docs/guide/outputs.md.
 
-The module also has the attestations that a reference requires, the functions that order units and environments by their
-dependencies, and `Dependent`, which describes a consumer that prevents a teardown.
+Three smaller parts follow: `read_requirements` and `check_requirement` handle the attestations that a reference
+requires, the functions from `unit_edges` to `cycle_of` work on the graph, and `Dependent` describes a consumer that
+prevents a teardown.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set

@@ -4,6 +4,7 @@ The two *sides* are the base branch's commit and the pull request's. `prepare_at
 side, and each of these functions then answers one question about its units:
 
 * `changed_declarations`: is a unit edited at all, so that it is worth planning? Even a new `timeout` counts.
+  `edited_units` answers the same question, but first fetches and reads the base.
 * `unit_inputs`: can the edit be the cause of the unit's work? A new `timeout` cannot.
 * `units_with_changed_secrets`: does a unit receive a changed secret?
 * `fingerprint_of`: does a unit's *fingerprint* differ? That is a hash of what its `fingerprint` command prints, or of
@@ -118,7 +119,7 @@ def fingerprint_of(
     This evaluates the fingerprint in a temporary checkout. `values` must supply all that the spec reads from producers
     and promotions, as in `{"/values/host": "db.internal"}`, because no recorded promotion is read.
     """
-    with invocation.open_slots() as slots:
+    with invocation.open_slots() as slots:  # the temporary directories in which units run
         evaluator = own_inputs(invocation, prepared, slots, Promotions())
         spec, inputs = evaluator.evaluate(prepared.units[name], values)
     return spec, inputs.fingerprint

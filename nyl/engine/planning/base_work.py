@@ -81,8 +81,8 @@ def _with_spec_changes(workspace: Workspace, section: EnvironmentReport, base: s
     if proposal is None or section.source != proposal:
         return section  # The environment is planned at another commit, so the edit does not reach it.
     has_own_work = any(_has_work(row) and not row.on_base for row in section.units)
-    # A reconcile records an edited spec even if no unit runs, which the plan reports as `state_changes`. That test does
-    # not work for a new environment, which has no state.
+    # A reconcile records an edited spec even if no unit runs, which the plan reports as `state_changes`. A new
+    # environment has no state to compare with, so an edit cannot be ruled out that way.
     may_change_state = section.state_changes or section.is_new
     if has_own_work or not may_change_state:
         return section
@@ -123,14 +123,18 @@ class _Comparison:
             for row in section.units
             if _has_work(row)
         }
-        # The plan lists producers first, so a consumer finds their origins in this cache.
+        # Each `_find_x` method is called through its cached form `_x`. `_origin` recurses into a unit's producers, but
+        # the plan lists those first, so their origins are usually cached.
         self._origin = cache(self._find_origin)
         self._environment_origin = cache(self._find_environment_origin)
         self._sides = cache(self._find_sides)
         self._units_with_new_secrets = cache(self._find_units_with_new_secrets)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
-        """Add each unit's origin to its row. If they were compared one by one, record the commit as `base_source`."""
+        """Return the section with each unit's origin in its row.
+
+        If the units are compared one by one, `base_source` is set to the commit that they are compared with.
+        """
         # Only a promotion starts the work in a promoted environment, so none of it is pending on the base branch.
         if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
@@ -151,7 +155,8 @@ class _Comparison:
         try:
             origin = self._origin_from_settings(environment)
             if origin is None:
-                self._sides(environment)  # This raises if either side is invalid.
+                # Read both sides now, so that an invalid one is handled below instead of failing in `_find_origin`.
+                self._sides(environment)
         except NylError as error:
             adds_project = error.diagnostic.code is Code.PROJECT_MISSING
             return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
@@ -172,7 +177,7 @@ class _Comparison:
             if before.source.promotion_path:
                 trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
                 return _Origin.UNKNOWN
-            return None
+            return None  # The units are compared with the commit that the old `source` selects.
         deploys_pull_request = commit == proposed_commit(workspace)
         if deploys_pull_request or self._units_with_new_secrets(environment):
             return None
@@ -235,7 +240,7 @@ class _Comparison:
         return _Sides(self._prepare(environment, base_commit), self._prepare(environment, commit))
 
     def _commit_deployed_by_base(self, environment: str, planned: str) -> str:
-        """Return the commit that the base branch deploys to an environment, instead of the `planned` one."""
+        """Return the old side's commit, in each of the three cases for which `_origin_from_settings` returns None."""
         workspace = self._workspace
         old_source = workspace.project_at(self._base).environments[environment].source
         if old_source != workspace.worktree.environments[environment].source:

@@ -7,10 +7,10 @@ the project's remote, such as that of a state, then brings them too. `workspace.
 results for all instances. Choose a method by how recent a ref's tip must be:
 
     known_tips      the tips that the clone has from earlier commands; does not fetch
-    presumed_tips   the same, but may guess which branch is the default
+    presumed_tips   the same, but may guess which branch is the default; see `confirm_later`
     fetched_tips    the tips that this command has fetched so far; does not fetch
     tips            fetches a ref, unless this command already has
-    current_tips    fetches a ref again, unless it is known to be as recent as a given state
+    current_tips    fetches a ref again, unless it was fetched with or after a given commit of nyl's state
     matching_tips   lists the remote's refs that match globs, without fetching their commits
 
 A "pattern" is a full ref, a glob such as `refs/heads/release/*`, or `HEAD` for the remote's default branch.
@@ -118,6 +118,8 @@ class SourceRemote:
         """Whether only local refs are read, because there is no remote or the command has --local."""
         return isinstance(self.refs, EmbeddedRemote)
 
+    # Resolving a revision
+
     def revision(self, revision: str) -> str:
         """Return the commit of a Git revision, and fetch it if necessary. Raises NYL-SOURCE-MISSING.
 
@@ -161,13 +163,16 @@ class SourceRemote:
         self._fetch_with_watched(())
         return fetch_commit(self.repository, self.refs, commit)
 
+    # Reading the tips of refs
+
     def watch(self, patterns: Iterable[str], revision: str | None = None) -> None:
         """Add refs and a revision to the next fetch from the project's remote. Globs and expressions are skipped."""
         if not isinstance(self.refs, WatchingRemote):
             return
         wanted = self._workspace.watched_refs.wanted
         if not wanted and self.repository.is_shallow:
-            # Fetched first, so that no commit without history ends up between the checkout and its upstream.
+            # The first fetch includes the checkout's branch. Otherwise, a commit between HEAD and that branch's tip
+            # could be fetched first, and without its history.
             wanted.update((self.attached_branch or _DEFAULT_BRANCH, *self.branch_names))
         wanted.update(pattern for pattern in patterns if "*" not in pattern)
         if revision is not None:
@@ -206,10 +211,10 @@ class SourceRemote:
         return tips
 
     def confirm_later(self, environment: str, commit: str, revisions: Sequence[str], patterns: Sequence[str]) -> None:
-        """Note that only `presumed_tips` show a commit to be reachable, so that `confirm_reachable` checks it again.
+        """Schedule a second check of a commit that was found on `presumed_tips`, which a force push can outdate.
 
-        `patterns` are all refs that may contain the commit, which are added to the next fetch. `revisions` are the
-        names among them that count in addition to the environment's protected refs.
+        `confirm_reachable` later looks for the commit on the environment's protected refs, and on the branches or tags
+        in `revisions`. `patterns` has the refs of both groups, and is added to the next fetch for that check.
         """
         if not self.is_embedded:
             self._workspace.unconfirmed.setdefault(environment, set()).add((commit, tuple(revisions)))
@@ -260,6 +265,8 @@ class SourceRemote:
         listing = list_refs(*prefixes)
         return {ref: listing[ref] for glob in globs for ref in sorted(listing) if fnmatchcase(ref, glob)}
 
+    # Finding a commit on the remote's refs
+
     def search(self, commit: str, patterns: Sequence[str]) -> Reachability:
         """Check whether a commit is reachable from named refs or globs. Raises NYL-REMOTE-UNAVAILABLE."""
         named = self.tips(*(pattern for pattern in patterns if "*" not in pattern))
@@ -292,6 +299,8 @@ class SourceRemote:
         # The search returns None if the history is unavailable, which does not count as dropped.
         return any(search_history(self.refs, ancestor, tips.values()) is False for ancestor in once_on_remote)
 
+    # The default branch and the checkout's branch
+
     @property
     def default_pattern(self) -> str:
         """The pattern for the default branch: `HEAD`, which the remote resolves.
@@ -313,7 +322,10 @@ class SourceRemote:
         return branch
 
     def spelled(self, pattern: str) -> str:
-        """Return a pattern with `HEAD` replaced by the default branch's full ref, or by a note that there is none."""
+        """Spell out the pattern `HEAD`: as a ref such as `refs/heads/main`, or as a note for messages if it has none.
+
+        Any other pattern is returned unchanged.
+        """
         if pattern != _DEFAULT_BRANCH:
             return pattern
         return self.refs.default_branch() or f"{pattern}, which does not point to a branch"
@@ -343,7 +355,7 @@ class SourceRemote:
         return self.attached_branch or next(on_remote, None)
 
     def update_step(self, ref: str, tip: str) -> str:
-        """Return the instruction that updates the checkout to a branch's tip."""
+        """Return the fix for a checkout that lacks a branch's `tip`: usually "run `git pull ...` and try again"."""
         branch = self.spelled(ref).removeprefix(_BRANCHES)
         remote = remote_name(self.repository)
         if remote is None:

@@ -47,6 +47,7 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
     except NylError as error:
         return Corrections(warnings=(_warning(preview, None, error),))
     other_environments = ForeignProducers(invocation.states, invocation.workspace.worktree.declared, preceding={})
+    # A unit that the commit renames with `movedFrom` is still recorded under its old name.
     by_former_name = {name: unit for unit in prepared.units.values() for name in unit.rendered.former_names}
     declared = {**by_former_name, **prepared.units}
     documents = dict[str, DesiredUnit]()

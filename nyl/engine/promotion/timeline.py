@@ -169,12 +169,12 @@ class RevisionReader:
         return {name: self._parsed_by_blob[file.blob] for name, file in files.items()}
 
     def files(self, revision: Revision, units: Iterable[str]) -> Mapping[FileRole, Mapping[str, StoredFile]]:
-        """Return the units' files by role and unit. Artifacts and observations, which have a `name`, are omitted."""
+        """Return the units' files by role and unit, without their artifacts and observations."""
         files: dict[FileRole, dict[str, StoredFile]] = {role: {} for role in FileRole}
         wanted = frozenset(units)
         for path, entry in self.access.documents.tree(revision.commit, revision.paths).items():
             file = _parse_path(revision.paths, path)
-            if file and file.unit in wanted and not file.name:
+            if file and file.unit in wanted and not file.name:  # `name` is that of an artifact or observation
                 files[file.role][file.unit] = StoredFile(Origin(revision.commit, path), entry.oid)
         return files
 

@@ -161,7 +161,7 @@ def apply_edit(root: Path, edit: Edit) -> None:
 
 
 def without_document(data: bytes, line: int) -> bytes | None:
-    """Remove the YAML document at a line. Return None if no document remains."""
+    """Remove the YAML document at a 1-based line, and one `---` next to it. Return None if no document remains."""
     lines = data.splitlines(keepends=True)
     separators = [number for number, text in enumerate(lines) if _SEPARATOR.match(text)]
     index = line - 1

@@ -13,8 +13,11 @@ involved:
 3. When B has recorded A's results, it deletes the refs that it has `Consumed`. If `db` may still need A's checkpoints,
    B "retires" A, which turns the run ref into an evidence ref.
 
-A run that has recorded nothing can instead `withdraw`. An earlier run's ref is deleted only if it has not moved since
-it was read, because a run that lost its lease can still push results.
+A run that has recorded nothing can instead `withdraw`. A command with several environments uses a `Handover` to release
+one lease and take the next in the same push.
+
+An earlier run's ref is deleted only if it has not moved since it was read, because a run that lost its lease can still
+push results.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -269,7 +272,7 @@ def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signal
 def _run_ref_removal(tips: RefTips, run: str, commit: str, retired: bool) -> list[RefUpdate]:
     """Return the updates that delete a run ref or, if `retired`, turn it into an evidence ref.
 
-    Earlier releases had this as a public function, so moved.json refers to it and the old keyword still works.
+    moved.json exports this function under its former public names, so the old keyword must work too.
     """
     deletion = RefUpdate(tips.refs.run(run), new=None, expected=commit)
     if not retired:
