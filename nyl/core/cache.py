@@ -70,7 +70,7 @@ class Cache:
             return {}
         connection = self._open(path)
         values: dict[str, bytes] = {}
-        stale = []
+        first_used_today = []
         for start in range(0, len(keys), _BATCH_SIZE):
             batch = keys[start : start + _BATCH_SIZE]
             marks = ",".join("?" * len(batch))
@@ -82,8 +82,8 @@ class Cache:
                 if isinstance(value, bytes) and _checksum(namespace, key, value) == checksum:
                     values[key] = value
                     if used < self._today:
-                        stale.append(key)
-        self._touch(namespace, stale)
+                        first_used_today.append(key)
+        self._touch(namespace, first_used_today)
         return values
 
     def _touch(self, namespace: str, keys: Sequence[str]) -> None:

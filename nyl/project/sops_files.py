@@ -82,8 +82,7 @@ def parse_sops_file(data: bytes, name: str) -> SopsFile:
         modified = Instant.parse(values[f"{metadata}lastmodified"])
     entries = {key: value for key, value in values.items() if not key.startswith(metadata)}
     if SOPS_MARKER not in text:
-        has_value = any(values.values()) if values else _CONTENT.search(text)
-        form = FileForm.UNENCRYPTED if has_value else FileForm.BLANK
+        form = FileForm.UNENCRYPTED if _has_any_value(values, text) else FileForm.BLANK
     elif MERGE_CONFLICT.search(text):
         form = FileForm.CONFLICTED
     elif not values:
@@ -104,6 +103,12 @@ def missing_changes(base: SopsFile, ours: SopsFile, theirs: SopsFile) -> set[str
     if ours.modified and theirs.modified and ours.modified > theirs.modified:
         return missing - ours.changed_keys(base)
     return missing
+
+
+def _has_any_value(values: Mapping[str, str], text: str) -> bool:
+    if values:
+        return any(values.values())
+    return _CONTENT.search(text) is not None
 
 
 def _has_clear_value(entries: Mapping[str, str], unencrypted_suffix: str | None) -> bool:

@@ -91,13 +91,13 @@ class DriverRegistry:
     ) -> None:
         self._find_installed = find_installed
         self._installed: Mapping[str, tuple[DriverPackage, ...]] | None = None
-        self._drivers: dict[tuple[str, str], Driver] = {}
+        self._drivers_by_kind: dict[tuple[str, str], Driver] = {}
         self._kinds: dict[tuple[str, str], UnitKind] = {}
-        self._loaded: dict[str, dict[str, Driver]] = {}
+        self._drivers_by_group: dict[str, dict[str, Driver]] = {}
 
     def groups(self) -> frozenset[str]:
         """Return the API versions that have unit kinds, such as units.gitops.nyl/v1."""
-        return frozenset({UNITS, *self._groups()})
+        return frozenset({UNITS, *self._packages_by_group()})
 
     def find(self, api_version: str, kind: str) -> UnitKind | None:
         """Return a kind, or None if it has no driver. Raises NylError(DRIVER_INVALID)."""
@@ -113,7 +113,7 @@ class DriverRegistry:
         """Return the kinds of a group, for suggestions. Raises NylError(DRIVER_INVALID)."""
         if api_version == UNITS:
             return tuple(sorted(kind for group, kind in _BUILT_IN if group == api_version))
-        return tuple(sorted(self._group(api_version)))
+        return tuple(sorted(self._package_drivers(api_version)))
 
     def driver(self, api_version: str, kind: str) -> "Driver":
         """Return the driver of a kind. Raises NylError(KIND_UNKNOWN, DRIVER_INVALID)."""
@@ -139,42 +139,47 @@ class DriverRegistry:
             KindInfo(group, kind, self.driver(group, kind).behavior_version, f"nyl {__version__}")
             for group, kind in _BUILT_IN
         ]
-        for group, packages in self._groups().items():
+        for group, packages in self._packages_by_group().items():
             package = ", ".join(installed.package for installed in packages)
             kinds += [
-                KindInfo(group, kind, driver.behavior_version, package) for kind, driver in self._group(group).items()
+                KindInfo(group, kind, driver.behavior_version, package)
+                for kind, driver in self._package_drivers(group).items()
             ]
         return tuple(sorted(kinds, key=lambda info: (info.api_version, info.kind)))
 
-    def _groups(self) -> Mapping[str, tuple[DriverPackage, ...]]:
+    def _packages_by_group(self) -> Mapping[str, tuple[DriverPackage, ...]]:
         if self._installed is None:
             self._installed = self._find_installed()
         return self._installed
 
     def _find_driver(self, api_version: str, kind: str) -> "Driver | None":
-        known = self._drivers.get((api_version, kind))
+        known = self._drivers_by_kind.get((api_version, kind))
         if known is not None:
             return known
-        if api_version == UNITS:
-            entry = _BUILT_IN.get((api_version, kind))
-            driver: Driver | None = getattr(import_module(entry[0]), entry[1])() if entry else None
-        else:
-            driver = self._group(api_version).get(kind)
+        driver = _built_in_driver(kind) if api_version == UNITS else self._package_drivers(api_version).get(kind)
         if driver is not None:
-            self._drivers[api_version, kind] = driver
+            self._drivers_by_kind[api_version, kind] = driver
         return driver
 
-    def _group(self, api_version: str) -> "Mapping[str, Driver]":
-        known = self._loaded.get(api_version)
+    def _package_drivers(self, api_version: str) -> "Mapping[str, Driver]":
+        known = self._drivers_by_group.get(api_version)
         if known is None:
-            packages = self._groups().get(api_version, ())
-            known = self._loaded[api_version] = _load_group(api_version, packages)
+            packages = self._packages_by_group().get(api_version, ())
+            known = self._drivers_by_group[api_version] = _load_packages(api_version, packages)
         return known
 
 
 def missing_driver_message(kind: str, api_version: str) -> str:
     """Return the clause that messages use for a kind without a driver."""
     return f"no driver is installed for kind {kind} of {api_version}"
+
+
+def _built_in_driver(kind: str) -> "Driver | None":
+    if (UNITS, kind) not in _BUILT_IN:
+        return None
+    module, class_name = _BUILT_IN[UNITS, kind]
+    driver: Driver = getattr(import_module(module), class_name)()
+    return driver
 
 
 def _mentions_drivers(directory: str) -> bool:
@@ -204,7 +209,7 @@ def _describe(driver: "Driver") -> UnitKind:
     )
 
 
-def _load_group(api_version: str, packages: tuple[DriverPackage, ...]) -> "dict[str, Driver]":
+def _load_packages(api_version: str, packages: tuple[DriverPackage, ...]) -> "dict[str, Driver]":
     from nyl.units.protocol import GuardedDriver, protocol_problems
 
     drivers: dict[str, Driver] = {}

@@ -48,7 +48,7 @@ from nyl.units.outcomes import Failed, Verified, VerifyOutcome
 _COUNTED_IN_HEADLINE = (Finding.DRIFTED, Finding.ERROR)
 NOT_DEPLOYED = phrased("it has no receipt", for_people="it is not deployed yet")
 _DEPLOYED = (LifecycleState.ACTIVE, LifecycleState.HELD)
-_UNCHECKED = (Finding.UNVERIFIED, Finding.ERROR)
+_WITHOUT_RESULT = (Finding.UNVERIFIED, Finding.ERROR)
 _KEEP_CHANGE = "to keep the change, add it to the code"
 _FAILED_CHECKS = "failedChecks"
 """The key of the failed health checks' names in stored data. Messages are not stored, because they may vary."""
@@ -191,16 +191,18 @@ def changed_observations(
 def changed_attestations(checks: Sequence[ReceiptVerification], snapshot: StateSnapshot) -> dict[str, Attestations]:
     """Return the attestations of the units that reported a new result or revoked a pass."""
     changed = {}
-    for check in checks:
-        verified_receipt = Subject(check.document.unit.uid, check.receipt.execution_key, check.receipt.run)
-        reported = driver_results(check.attestations, check.at)
+    for verification in checks:
+        verified_receipt = Subject(
+            verification.document.unit.uid, verification.receipt.execution_key, verification.receipt.run
+        )
+        reported = driver_results(verification.attestations, verification.at)
         # This is None unless the stored attestations describe the verified receipt.
-        stored = document_for(snapshot.attestations.get(check.unit), verified_receipt)
-        after_revocations = _without_passes(stored, check.revoked) if stored else None
-        # `merge_results` returns None if the results add nothing.
-        updated = merge_results(after_revocations, verified_receipt, reported) or after_revocations
+        stored = document_for(snapshot.attestations.get(verification.unit), verified_receipt)
+        after_revocations = _without_passes(stored, verification.revoked) if stored else None
+        with_new_results = merge_results(after_revocations, verified_receipt, reported)  # None if no result is new
+        updated = with_new_results or after_revocations
         if updated is not None and updated != stored:
-            changed[check.unit] = updated
+            changed[verification.unit] = updated
     return changed
 
 
@@ -220,8 +222,8 @@ def discard_outdated_results(
 
     Attestations also describe the unit's dependencies, so they are discarded if one of those has executed.
     """
-    valid = tuple(look for look in looks if _is_still_valid(look, snapshot))
-    outdated = {look.unit for look in looks} - {look.unit for look in valid}
+    valid = tuple(each for each in looks if _is_still_valid(each, snapshot))
+    outdated = {each.unit for each in looks} - {each.unit for each in valid}
     why_outdated = phrased(
         "its receipt or a dependency's changed while it was verified",
         for_people="it or a dependency changed during the check",
@@ -237,13 +239,13 @@ def discard_outdated_results(
 
 def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
     """Return the earlier drift's description for each unit that could not be checked, as after a failed repair."""
-    unchecked = (row.unit for row in units if _is_unchecked(row, snapshot))
-    return {name: drift for name in unchecked if (drift := drift_of(snapshot.observed.get(name), snapshot))}
+    names = (row.unit for row in units if _is_deployed_without_result(row, snapshot))
+    return {name: drift for name in names if (drift := drift_of(snapshot.observed.get(name), snapshot))}
 
 
 def with_recorded_health_checks(row: UnitReport, snapshot: StateSnapshot) -> UnitReport:
     """Add the recorded failed checks to a unit that could not be checked, because they are not known to pass."""
-    if not _is_unchecked(row, snapshot):
+    if not _is_deployed_without_result(row, snapshot):
         return row
     observation = observation_of(ObservationType.DRIFT, snapshot.observed.get(row.unit), snapshot)
     names = observation.data.get(_FAILED_CHECKS, ()) if observation else ()
@@ -252,7 +254,7 @@ def with_recorded_health_checks(row: UnitReport, snapshot: StateSnapshot) -> Uni
 
 def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnostic]:
     """Build NYL-VERIFY-CHECK for each message of a unit's failed checks."""
-    default_ending = " in an earlier verification, and could not run again" if row.verdict in _UNCHECKED else ""
+    default_ending = " in an earlier verification, and could not run again" if row.verdict in _WITHOUT_RESULT else ""
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(row.failed_checks.items()):
         endings = [f": {' '.join(text.split())}" for text in texts]
@@ -341,14 +343,16 @@ def verify_withheld(environment: str, unit: str, why: str) -> Diagnostic:
     )
 
 
-def _is_still_valid(look: ReceiptVerification, snapshot: StateSnapshot) -> bool:
+def _is_still_valid(verification: ReceiptVerification, snapshot: StateSnapshot) -> bool:
     """Return whether the receipt is unchanged and, if attestations were reported, no dependency has run since."""
-    if not is_receipt_unchanged(look, snapshot.desired.get(look.unit), snapshot.observed.get(look.unit)):
+    if not is_receipt_unchanged(
+        verification, snapshot.desired.get(verification.unit), snapshot.observed.get(verification.unit)
+    ):
         return False
-    if not look.attestations:
+    if not verification.attestations:
         return True
-    latest_runs = upstream_runs(snapshot, look.unit)
-    return all(look.upstream.get(address) == run for address, run in latest_runs.items())
+    latest_runs = upstream_runs(snapshot, verification.unit)
+    return all(verification.upstream.get(address) == run for address, run in latest_runs.items())
 
 
 def _summary_entry(row: UnitReport) -> dict[str, object]:
@@ -370,10 +374,10 @@ def _without_passes(document: Attestations, names: Sequence[str]) -> Attestation
     return replace(document, results=kept)
 
 
-def _is_unchecked(row: UnitReport, snapshot: StateSnapshot) -> bool:
+def _is_deployed_without_result(row: UnitReport, snapshot: StateSnapshot) -> bool:
     """Return whether a unit is deployed, but this verification has no result for it."""
     document = snapshot.desired.get(row.unit)
-    return row.verdict in _UNCHECKED and document is not None and document.lifecycle in _DEPLOYED
+    return row.verdict in _WITHOUT_RESULT and document is not None and document.lifecycle in _DEPLOYED
 
 
 def _content(observation: Observation) -> tuple[object, ...]:

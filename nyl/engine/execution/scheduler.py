@@ -202,11 +202,11 @@ class Dispatcher:
 
     def _collect(self, results: list[Ended | Evaluated], seconds: float) -> None:
         with suppress(queue.Empty):
-            ended = self._results.get(timeout=seconds)
-            del self._futures[ended.unit]
-            del self._began[ended.unit]
-            self.succeeded.pop(ended.unit, None)
-            results.append(ended)
+            result = self._results.get(timeout=seconds)
+            del self._futures[result.unit]
+            del self._began[result.unit]
+            self.succeeded.pop(result.unit, None)
+            results.append(result)
 
     def _evaluate(self, name: str, evaluation: Callable[[], None]) -> None:
         self._began[name] = self._clock.now()
@@ -309,12 +309,13 @@ class Scheduler:
 
     def run(self, agenda: Agenda) -> RunOutcome:
         """Run units until none is ready or the run stops."""
-        ended = self.outcome.ended
+        finished = self.outcome.ended
         while not self._stopping:
-            ready = agenda.ready(ended)
+            ready = agenda.ready(finished)
             if not ready:
                 break
-            self._listener(WaveStarted(self.facts.environment, len(ready), agenda.done(ended), agenda.total(ended)))
+            progress = WaveStarted(self.facts.environment, len(ready), agenda.done(finished), agenda.total(finished))
+            self._listener(progress)
             wave = self._run_wave(agenda, ready)
             # If results are still unrecorded, their push has failed, which ends the run.
             if not self.outcome.unrecorded:
@@ -500,19 +501,19 @@ class Scheduler:
         """Push the unrecorded results with new start records, read new holds, and return whether it succeeded."""
         records = {name: started.document for name, started in starting.items()}
         approvals = approvals_of(self.facts, {name: started.decision for name, started in starting.items()})
-        withdrawn = frozenset(self._revoked_start_records)
-        succeeded = wave.dispatcher.succeeded
+        revoked = frozenset(self._revoked_start_records)
+        uncollected = wave.dispatcher.succeeded
 
         def new_results() -> dict[str, Checkpoint]:
             # The session calls this while it retries the push, and saves the results in case the job is killed during
             # the outage. Slot threads add entries meanwhile, so iterate over a copy.
-            return {name: wave.agenda.checkpoint(succeeded.pop(name)) for name in list(succeeded)}
+            return {name: wave.agenda.checkpoint(uncollected.pop(name)) for name in list(uncollected)}
 
         batch = Batch(
             checkpoints=dict(self.outcome.unrecorded),
             starting=records,
             deadline=deadline,
-            withdrawn=withdrawn,
+            withdrawn=revoked,
             approvals=approvals,
             shortens=True,  # the deadline may move closer, so that a killed job blocks other runs for less time
             later=new_results,

@@ -42,7 +42,8 @@ def with_pending_destructions(workspace: Workspace, report: Report, base: str, c
     invocation = Invocation.unrendered(workspace, concurrency=concurrency)
     with closing(invocation.sources), suppress(NylError):
         plans = _plans_at_base(invocation, compared, base)
-        return replace(report, environments=tuple(_marked(invocation, each, plans) for each in report.environments))
+        sections = tuple(_section_with_pending(invocation, section, plans) for section in report.environments)
+        return replace(report, environments=sections)
     return report  # After an error, such as an invalid base, nothing is pending in any environment.
 
 
@@ -63,13 +64,13 @@ def shared_destructions(
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
     moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
     # Only a waiting change without an exact match can match by type.
-    unmatched = {_type_and_action(change) for change in waiting.difference(proposed)}
-    masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
+    unmatched_types = {_type_and_action(change) for change in waiting.difference(proposed)}
+    types_masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
 
     def matches_by_type(change: ResourceChange) -> bool:
-        if _type_and_action(change) not in unmatched:
+        if _type_and_action(change) not in unmatched_types:
             return False
-        is_masked = MASK in change.address or _type_and_action(change) in masked_at_base
+        is_masked = MASK in change.address or _type_and_action(change) in types_masked_at_base
         return is_masked or change.address in moved
 
     return tuple(change for change in lost_resources(proposed) if change in waiting or matches_by_type(change))
@@ -92,12 +93,12 @@ def _has_own_data_loss(row: UnitReport) -> bool:
 def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport], base: str) -> _Plans:
     """Return the base's plan for each unit that loses data, under its name in the pull request. Raises NylError."""
     workspace = invocation.workspace
-    at_base = {}
+    base_environments = {}
     address_at_base = {}
     for section in sections:
         name = section.environment
         old = prepare_at_commit(workspace, invocation.sources, name, str(section.base_source))
-        at_base[name] = old
+        base_environments[name] = old
         # The base is planned with the pull request's secrets, so the effect of a changed one would look like old work.
         comparable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
         for row in filter(_has_own_data_loss, section.units):
@@ -106,22 +107,23 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
                 address_at_base[address] = address
             elif row.moved_from is not None and row.moved_from in comparable:
                 address_at_base[address] = UnitAddress(row.moved_from, name)  # The pull request renames the unit.
-    plans = _plan_with_producers(invocation, at_base, set(address_at_base.values()))
+    plans = _plan_with_producers(invocation, base_environments, set(address_at_base.values()))
     return {address: plans[former] for address, former in address_at_base.items() if former in plans}
 
 
 def _plan_with_producers(
-    invocation: Invocation, at_base: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
+    invocation: Invocation, environments: Mapping[str, PreparedEnvironment], units: Set[UnitAddress]
 ) -> _Plans:
     """Plan `units` at the base, with their producers, whose pending work can cause a destruction."""
     producers: dict[UnitAddress, Set[UnitAddress]] = {}
-    for prepared in at_base.values():
+    for prepared in environments.values():
         producers |= required_producers(prepared)
     to_plan = units_to_plan(producers, changed=frozenset(), always=units)
     units_by_environment = {
-        name: frozenset(each.unit for each in to_plan if each.environment == name) for name in at_base
+        name: frozenset(each.unit for each in to_plan if each.environment == name) for name in environments
     }
-    base_invocation = _invocation_for(invocation, [at_base[name] for name in at_base if units_by_environment[name]])
+    selected = [prepared for name, prepared in environments.items() if units_by_environment[name]]
+    base_invocation = _invocation_for(invocation, selected)
     # `preview` also makes provisional plans for the units that wait for a producer.
     request = PlanRequest(Selection(base_invocation.order), preview=True)
     planner = Planner(base_invocation, request, named=units_by_environment)
@@ -136,26 +138,26 @@ def _plan_with_producers(
     return plans
 
 
-def _invocation_for(invocation: Invocation, at_base: Sequence[PreparedEnvironment]) -> Invocation:
-    """Return a copy of `invocation` that selects the environments `at_base` and checks no policies.
+def _invocation_for(invocation: Invocation, environments: Sequence[PreparedEnvironment]) -> Invocation:
+    """Return a copy of `invocation` that selects the environments `environments` and checks no policies.
 
-    `at_base` must list an environment after those that contain its producers.
+    `environments` must list an environment after those that contain its producers.
     """
     producers: dict[str, frozenset[str]] = {}
-    for prepared in at_base:
+    for prepared in environments:
         # `foreign` has a unit's producers in other environments.
         referenced = frozenset(str(each.environment) for unit in prepared.units.values() for each in unit.foreign)
         listed_earlier = set(producers)
         producers[prepared.name] = referenced & listed_earlier
-    rendered = {prepared.name: prepared.rendered for prepared in at_base}
+    rendered = {prepared.name: prepared.rendered for prepared in environments}
     return replace(invocation, order=tuple(rendered), rendered=rendered, producers=producers, checks_policies=False)
 
 
-def _marked(invocation: Invocation, section: EnvironmentReport, plans: _Plans) -> EnvironmentReport:
-    return replace(section, units=tuple(_with_pending(invocation, section, row, plans) for row in section.units))
+def _section_with_pending(invocation: Invocation, section: EnvironmentReport, plans: _Plans) -> EnvironmentReport:
+    return replace(section, units=tuple(_row_with_pending(invocation, section, row, plans) for row in section.units))
 
 
-def _with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitReport, plans: _Plans) -> UnitReport:
+def _row_with_pending(invocation: Invocation, section: EnvironmentReport, row: UnitReport, plans: _Plans) -> UnitReport:
     base_row = plans.get(UnitAddress(row.unit, section.environment))
     if base_row is None or not base_row.resources:
         return row

@@ -118,16 +118,22 @@ class Stages:
         rollback or overrode one, it may repeat the commit of any older record, so it comes last.
         """
         postponed: list[PromotionRecord] = []
-        last: list[PromotionRecord] = []
+        unused_rollbacks: list[PromotionRecord] = []
         for record, is_unused in self._past_promotions(path):
             if not is_unused:
                 yield from (record, *postponed)
                 postponed.clear()
             elif record.rollback or record.overridden_rejections:
-                last.append(record)
+                unused_rollbacks.append(record)
             else:
                 postponed.append(record)
-        yield from sorted((*postponed, *last), key=lambda record: record.sequence, reverse=True)
+        yield from sorted((*postponed, *unused_rollbacks), key=lambda record: record.sequence, reverse=True)
+
+    def _past_promotions(self, path: PromotionPath) -> Iterator[PastPromotion]:
+        declared = self.workspace.worktree.promotion_paths
+        return (
+            each for each in self.log(path.to_environment).promotions() if is_record_of(path, each.record, declared)
+        )
 
     def rejections(
         self, path: PromotionPath, version: Version, state: SettledState | None, record: PromotionRecord | None = None
@@ -140,63 +146,69 @@ class Stages:
         earlier = self._stage_rejections(_Check(path, record), path.from_environment, version.commit, state)
         return tuple(dict.fromkeys((*rollbacks, *earlier)))
 
-    def rollback_summary(self, path: PromotionPath, *added: PromotionRecord) -> RollbackSummary:
-        """Return the versions that a path's target has rolled back from, after the `added` record if there is one."""
-        stored = self.log(path.to_environment).states.snapshot.promotions
-        # The path may have been renamed, so it continues the records of removed paths from the same source.
-        removed_paths = sorted(stored.keys() - self.workspace.worktree.promotion_paths.keys())
-        records = chain(added, self.history(path))
-        return summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
+    def _rollbacks(self, path: PromotionPath, version: Version) -> Iterator[RolledBack]:
+        if rollback := rejecting_rollback(version, self.rollback_summary(path)):
+            yield RolledBack(path.to_environment, rollback.sequence, version.commit, rollback.reason)
 
-    def failure_summaries(self, path: PromotionPath, state: SettledState) -> tuple[FailureSummary, ...]:
-        """Summarize each stage that a state of the path's source came through, and that declares attestations."""
-        check = _Check(path, record=None)
-        # The search runs only to fill `check.visited`. Its rejections are not needed.
-        tuple(self._stage_rejections(check, path.from_environment, state.settled.source_commit, state))
-        summaries = []
-        for environment in check.visited:
-            # A summary only saves time, so it must not prevent a promotion.
-            with skip_if_unreadable():
-                summaries.append(self._failure_summary(check, environment))
-        return tuple(summaries)
+    def _stage_rejections(
+        self, check: _Check, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
+    ) -> Iterator[Rejection]:
+        """Yield a stage's rejections of a commit, and recursively those of the stages that it came through."""
+        yield from self._failed_attestations(check, stage, commit, state)
+        for path in self.workspace.worktree.paths_to(stage):
+            for version, record in self._received_versions(path, commit, state):
+                yield from self._rollbacks(path, version)
+                # A cycle of paths would otherwise be followed forever.
+                if path.from_environment not in later_stages:
+                    yield from self._earlier_stage_rejections(
+                        check, path.from_environment, version.commit, record, (*later_stages, stage)
+                    )
 
-    def _failure_summary(self, check: _Check, environment: str) -> FailureSummary:
-        log = self.log(environment)
-        commit, names = check.visited[environment]
-        attestations = []
-        for scope, name in names:
-            results = log.recorded_results(scope, name, self._summary(check, environment, commit, scope, name))
-            kept = tuple(
-                SummarizedResult(each.commit, each.attestation.result, each.attestation.at)
-                for each in open_results(commit, results, self.contains)
-            )
-            attestations.append(SummarizedAttestation(scope_label(scope), name, kept))
-        tip = next(iter(log.states.observed))
-        return FailureSummary(environment, tip.commit, commit, tuple(attestations), directory=tip.paths.path)
+    def _received_versions(
+        self, path: PromotionPath, commit: str, state: SettledState | None
+    ) -> Iterator[tuple[Version, PromotionRecord | None]]:
+        """Yield the versions to check in a path's source if its target runs `commit`, each with its promotion."""
+        project = self.workspace.worktree
+        records = records_of(path, state.promotions.values() if state else (), project.promotion_paths)
+        record = records[0] if records else None
+        if record:
+            yield Version.of(record), record
+        # A commit without a known promotion, such as a hotfix, is checked in the stage that normally delivers it.
+        delivers_commits = project.environments[path.to_environment].source.promotion_path == path.name
+        was_promoted = record is not None and record.source_commit == commit
+        if delivers_commits and not was_promoted:
+            yield Version(commit), None
 
-    def _summary(self, check: _Check, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
-        """Return a stored summary that has the attestation, and was made for `commit` or one of its ancestors."""
-        records = chain([check.record] if check.record else [], islice(self.history(check.path), _SEARCHED_RECORDS))
-        for record in records:
-            for summary in record.failure_summaries:
-                has_name = summary.environment == environment and summarized_attestation(summary, scope, name)
-                if has_name and self.contains(commit, summary.source_commit):
-                    return summary
-        return None
+    def _earlier_stage_rejections(
+        self, check: _Check, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
+    ) -> list[Rejection]:
+        """Return `_stage_rejections`, except those that a person overrode in `record`, the promotion from the stage."""
+        if stage not in self.workspace.worktree.environments:
+            return []
+        try:
+            state = self.log(stage).states.named(record.state.desired_commit) if record else None
+            found = list(self._stage_rejections(check, stage, commit, state, later_stages))
+        except NylError as error:
+            if error.diagnostic.code is Code.RUN_CANCELLED:
+                raise
+            # An outage must not hide a rejection, so a stage that cannot be read rejects the version.
+            is_deleted = error.diagnostic.code is Code.STATE_MISSING
+            return [] if is_deleted else [UnreadableStage(stage, error.diagnostic.message.rstrip("."))]
+        return [rejection for rejection in found if not (record and is_overridden(rejection, record))]
 
-    def _failures(
+    def _failed_attestations(
         self, check: _Check, environment: str, commit: str, state: SettledState | None
     ) -> Iterator[FailedAttestation]:
         """Yield the failed attestations of one environment that apply to a commit."""
         declared = state.declared if state else declared_attestations(self.log(environment).states.snapshot)
-        names = sorted((scope, name) for scope, names in declared.items() for name in names)
-        if names:
-            check.visited.setdefault(environment, (commit, names))
-        for scope, name in names:
-            if failure := self._failure(check, environment, commit, state, scope, name):
+        attestations = sorted((scope, name) for scope, names in declared.items() for name in names)
+        if attestations:
+            check.visited.setdefault(environment, (commit, attestations))
+        for scope, name in attestations:
+            if failure := self._applicable_failure(check, environment, commit, state, scope, name):
                 yield FailedAttestation(environment, scope_label(scope), name, failure.commit, failure.attestation.at)
 
-    def _failure(
+    def _applicable_failure(
         self, check: _Check, environment: str, commit: str, state: SettledState | None, scope: str, name: str
     ) -> CommitResult | None:
         """Return the `fail` of one attestation that a commit has received or inherits, if any."""
@@ -218,6 +230,51 @@ class Stages:
         if is_state_to_promote and _is_same_failure(own_result, failure):
             return failure
         return failure_among(log.results(scope, name))
+
+    def rollback_summary(self, path: PromotionPath, *added: PromotionRecord) -> RollbackSummary:
+        """Return the versions that a path's target has rolled back from, after the `added` record if there is one."""
+        stored = self.log(path.to_environment).states.snapshot.promotions
+        # The path may have been renamed, so it continues the records of removed paths from the same source.
+        removed_paths = sorted(stored.keys() - self.workspace.worktree.promotion_paths.keys())
+        records = chain(added, self.history(path))
+        return summarize_rollbacks(records, path.from_environment, (path.name, *removed_paths))
+
+    def failure_summaries(self, path: PromotionPath, state: SettledState) -> tuple[FailureSummary, ...]:
+        """Summarize each stage that a state of the path's source came through, and that declares attestations."""
+        check = _Check(path, record=None)
+        # The search runs only to fill `check.visited`. Its rejections are not needed.
+        tuple(self._stage_rejections(check, path.from_environment, state.settled.source_commit, state))
+        summaries = []
+        for environment in check.visited:
+            # A summary only saves time, so it must not prevent a promotion.
+            with skip_if_unreadable():
+                summaries.append(self._summarize_stage(check, environment))
+        return tuple(summaries)
+
+    def _summarize_stage(self, check: _Check, environment: str) -> FailureSummary:
+        log = self.log(environment)
+        commit, declared = check.visited[environment]
+        attestations = []
+        for scope, name in declared:
+            stored = self._summary(check, environment, commit, scope, name)
+            results = log.recorded_results(scope, name, stored)
+            kept = tuple(
+                SummarizedResult(each.commit, each.attestation.result, each.attestation.at)
+                for each in open_results(commit, results, self.contains)
+            )
+            attestations.append(SummarizedAttestation(scope_label(scope), name, kept))
+        tip = next(iter(log.states.observed))
+        return FailureSummary(environment, tip.commit, commit, tuple(attestations), directory=tip.paths.path)
+
+    def _summary(self, check: _Check, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
+        """Return a stored summary that has the attestation, and was made for `commit` or one of its ancestors."""
+        records = chain([check.record] if check.record else [], islice(self.history(check.path), _SEARCHED_RECORDS))
+        for record in records:
+            for summary in record.failure_summaries:
+                has_name = summary.environment == environment and summarized_attestation(summary, scope, name)
+                if has_name and self.contains(commit, summary.source_commit):
+                    return summary
+        return None
 
     def is_undone(self, environment: str, state: SettledState, earlier: Sequence[SettledState]) -> bool:
         """Return whether an environment has since returned to an older commit, or reverted one of a state's changes.
@@ -273,62 +330,6 @@ class Stages:
         later = changed_lines(repository, commit, newer, files)
         known = (base for base in bases if fetch_commit(repository, remote, base))
         return any(reverts(changed_lines(repository, base, commit, files), later) for base in known)
-
-    def _past_promotions(self, path: PromotionPath) -> Iterator[PastPromotion]:
-        declared = self.workspace.worktree.promotion_paths
-        return (
-            each for each in self.log(path.to_environment).promotions() if is_record_of(path, each.record, declared)
-        )
-
-    def _rollbacks(self, path: PromotionPath, version: Version) -> Iterator[RolledBack]:
-        if rollback := rejecting_rollback(version, self.rollback_summary(path)):
-            yield RolledBack(path.to_environment, rollback.sequence, version.commit, rollback.reason)
-
-    def _stage_rejections(
-        self, check: _Check, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
-    ) -> Iterator[Rejection]:
-        """Yield a stage's rejections of a commit, and recursively those of the stages that it came through."""
-        yield from self._failures(check, stage, commit, state)
-        for path in self.workspace.worktree.paths_to(stage):
-            for version, record in self._received_versions(path, commit, state):
-                yield from self._rollbacks(path, version)
-                # A cycle of paths would otherwise be followed forever.
-                if path.from_environment not in later_stages:
-                    yield from self._earlier_stage_rejections(
-                        check, path.from_environment, version.commit, record, (*later_stages, stage)
-                    )
-
-    def _received_versions(
-        self, path: PromotionPath, commit: str, state: SettledState | None
-    ) -> Iterator[tuple[Version, PromotionRecord | None]]:
-        """Yield the versions to check in a path's source if its target runs `commit`, each with its promotion."""
-        project = self.workspace.worktree
-        records = records_of(path, state.promotions.values() if state else (), project.promotion_paths)
-        record = records[0] if records else None
-        if record:
-            yield Version.of(record), record
-        # A commit without a known promotion, such as a hotfix, is checked in the stage that normally delivers it.
-        delivers_commits = project.environments[path.to_environment].source.promotion_path == path.name
-        was_promoted = record is not None and record.source_commit == commit
-        if delivers_commits and not was_promoted:
-            yield Version(commit), None
-
-    def _earlier_stage_rejections(
-        self, check: _Check, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
-    ) -> list[Rejection]:
-        """Return `_stage_rejections`, except those that a person overrode in `record`, the promotion from the stage."""
-        if stage not in self.workspace.worktree.environments:
-            return []
-        try:
-            state = self.log(stage).states.named(record.state.desired_commit) if record else None
-            found = list(self._stage_rejections(check, stage, commit, state, later_stages))
-        except NylError as error:
-            if error.diagnostic.code is Code.RUN_CANCELLED:
-                raise
-            # An outage must not hide a rejection, so a stage that cannot be read rejects the version.
-            is_deleted = error.diagnostic.code is Code.STATE_MISSING
-            return [] if is_deleted else [UnreadableStage(stage, error.diagnostic.message.rstrip("."))]
-        return [rejection for rejection in found if not (record and is_overridden(rejection, record))]
 
 
 @contextmanager

@@ -132,7 +132,7 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
 
     `deletes` is false in a run with --unit, which only restores the units that have returned.
     """
-    moves: dict[str, LifecycleTransition] = {}
+    transitions: dict[str, LifecycleTransition] = {}
     before: dict[str, DesiredUnit] = {}
     for name, document in ledger.recorded.items():
         declared_kind = owned.get(name)
@@ -152,13 +152,13 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
         has_returned = transition.change in RETURNS
         if not deletes and not has_returned:
             continue
-        moves[name] = transition
+        transitions[name] = transition
         before[name] = document
         if transition.document is None:
             ledger.drop(name)
         else:
             ledger.desired[name] = transition.document
-    return Settlement(owned, moves, before, _units_with_changed_policy(ledger))
+    return Settlement(owned, transitions, before, _units_with_changed_policy(ledger))
 
 
 def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
@@ -301,17 +301,17 @@ def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, Desi
     """Return the desired documents as they were before `settle_units`, including the changes of dead runs."""
     changed_by_dead_runs = ledger.takeover.touched
     torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
-    found = dict(ledger.snapshot.desired)
+    documents = dict(ledger.snapshot.desired)
     newly_leaving = settlement.having(LifecycleChange.LEFT)
     # The snapshot is also outdated for a newly leaving unit that an earlier hotfix lacked: it has a tombstone, which
     # `find_leaving` would skip. `settlement.before` has the active unit.
     for name in changed_by_dead_runs.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
-            found[name] = document
+            documents[name] = document
     for name in torn_down_by_dead_runs:
-        found.pop(name, None)
-    return found
+        documents.pop(name, None)
+    return documents
 
 
 def find_leaving(
@@ -359,8 +359,10 @@ def _leaving_fix(environment: str, leaving: tuple[Leaving, ...], recorded: Mappi
     restore_advice = f"restore the {units} in source or in the unitSelector's labels if they should stay"
     option_advice = "pass --fail-on-leaving to plan to make removals fail a pipeline"
     # The wording for people omits --fail-on-leaving, because they mostly see this warning after passing that option.
-    friendly = f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
-    restore = Sentence(Phrase(f"{restore_advice}; {option_advice}", for_people=friendly))
+    for_people = (
+        f"if you meant to remove the {units}, no edit is needed; otherwise restore their declarations or labels"
+    )
+    restore = Sentence(Phrase(f"{restore_advice}; {option_advice}", for_people=for_people))
     if not requested:
         return restore
     finish = Sentence(

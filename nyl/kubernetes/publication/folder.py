@@ -14,9 +14,9 @@ from typing import BinaryIO
 
 from msgspec import Struct
 
+from nyl.core import faults
 from nyl.core.codes import Code
 from nyl.core.diagnostics import NylError
-from nyl.core.faults import point
 from nyl.core.structs import replace
 from nyl.core.system import file_lock
 from nyl.kubernetes.model.index import Index, decode, encode
@@ -28,7 +28,7 @@ from nyl.project.files.paths import ancestor_directories
 _METADATA = "_nyl"
 _STAGED = f"{_METADATA}/.writing"
 """Temporary file for atomic writes. After a crash, the next writer replaces it."""
-_PENDING = "_nyl/.pending.json"
+_PENDING_INDEX = "_nyl/.pending.json"
 _BATCH = 500
 """Number of files loaded into memory at a time."""
 
@@ -58,39 +58,41 @@ class OutputTree:
     def preview(self, tree: RenderedTree) -> TreeUpdate:
         """Compute the changes without writing. Raises NYL-TREE-INDEX, NYL-TREE-FOREIGN, NYL-PATH-REFUSED."""
         self._folder.check()
-        return self._update(tree, self._scan())
+        return self._plan_update(tree, self._scan())
 
     def write(self, tree: RenderedTree, *, force: bool) -> TreeUpdate:
         """Write the changes. Raises the errors of `preview` and `TreeUpdate.check`."""
         self._folder.check()
         with self._folder.locked(self._on_wait):
             existing = self._scan()
-            update = self._update(tree, existing)
+            update = self._plan_update(tree, existing)
             update.check(force=force)
             if not update.is_empty:
                 self._apply(tree, update, existing)
             return update
 
     def _scan(self) -> _ExistingTree:
-        folder = self._folder
-        files = folder.files()
-        index, pending = (self._decode(folder.read(path), path) for path in (INDEX_PATH, _PENDING))
-        for index_path in (INDEX_PATH, _PENDING):
+        files = self._folder.files()
+        index = self._read_index(INDEX_PATH)
+        pending = self._read_index(_PENDING_INDEX)
+        for index_path in (INDEX_PATH, _PENDING_INDEX):
             files.pop(index_path, None)
         if pending is not None:
             index = self._recover_index(index, pending, files)
         return _ExistingTree(index, pending is not None, files)
 
     def _recover_index(self, index: Index | None, pending: Index, files: dict[str, bool]) -> Index:
-        owned = {path: digest for path, digest in index.files.items() if path not in pending.kept} if index else {}
+        old_files = index.files if index else {}
+        owned = {path: digest for path, digest in old_files.items() if path not in pending.kept}
         digests = self._folder.digests(owned.keys() | pending.files.keys(), files)
         kept = {**(index.kept if index else {}), **pending.kept}
         return replace(index or pending, files=recover_owned_files(owned, pending.files, digests), kept=kept)
 
-    def _decode(self, data: bytes | None, path: str) -> Index | None:
+    def _read_index(self, path: str) -> Index | None:
+        data = self._folder.read(path)
         return None if data is None else decode(data, str(self._folder.path / path))
 
-    def _update(self, tree: RenderedTree, existing: _ExistingTree) -> TreeUpdate:
+    def _plan_update(self, tree: RenderedTree, existing: _ExistingTree) -> TreeUpdate:
         for path in existing.files:
             if path.endswith(f"/{INDEX_PATH}"):
                 self._reject_nested(path, tree)
@@ -104,7 +106,7 @@ class OutputTree:
         return replace(update, writes_index=True) if existing.pending else update
 
     def _reject_nested(self, path: str, tree: RenderedTree) -> None:
-        nested = self._decode(self._folder.read(path), path)
+        nested = self._read_index(path)
         if nested is not None and nested.target != tree.target.name:
             raise foreign_tree(str(self._folder.path / path.removesuffix(f"/{INDEX_PATH}")), nested.target, tree.target)
 
@@ -114,18 +116,18 @@ class OutputTree:
         if existing.pending and existing.index is not None:
             # Save the recovered index before the pending index is overwritten.
             folder.write(INDEX_PATH, encode(existing.index))
-            point("after settling the tree")
-        folder.write(_PENDING, encode(update.index))
-        point("after journal of the tree")
+            faults.point("after settling the tree")
+        folder.write(_PENDING_INDEX, encode(update.index))
+        faults.point("after journal of the tree")
         # Remove first: on a case-insensitive file system, a case-only rename would otherwise delete the new file.
         folder.remove(changes.removed)
-        point("after removals of the tree")
+        faults.point("after removals of the tree")
         for start in range(0, len(changes.written), _BATCH):
             for path, content in tree.contents.read_many(changes.written[start : start + _BATCH]).items():
                 folder.write(path, content)
-                point("after a file of the tree")
-        folder.rename(_PENDING, INDEX_PATH)
-        point("after index of the tree")
+                faults.point("after a file of the tree")
+        folder.rename(_PENDING_INDEX, INDEX_PATH)
+        faults.point("after index of the tree")
 
 
 class OutputFolder:

@@ -9,7 +9,7 @@ _SSH = "SSH access"
 _REGISTRY = "a private registry"
 _ENCRYPTION = "state encryption"
 """Services that are not a provider or backend."""
-_VARIABLES = {
+_VARIABLES_BY_SERVICES = {
     (_SSH,): ("SSH_AUTH_SOCK", "GIT_SSH", "GIT_SSH_COMMAND"),
     (_REGISTRY,): ("TF_TOKEN_*", "TF_CLI_CONFIG_FILE"),
     (_ENCRYPTION,): ("TF_ENCRYPTION",),
@@ -41,8 +41,8 @@ _WITHOUT_CREDENTIALS = {
     *("archive", "assert", "cloudinit", "ct", "dns", "external", "ignition", "jsonnet", "local", "null", "random"),
     *("template", "terraform", "time", "tls"),
 }
-_KEY_PROVIDERS = {"aws_kms": "aws", "gcp_kms": "google", "azure_vault": "azurerm", "openbao": "vault"}
-_SOURCES = {
+_SERVICE_BY_KEY_PROVIDER = {"aws_kms": "aws", "gcp_kms": "google", "azure_vault": "azurerm", "openbao": "vault"}
+_MODULE_SOURCE_PATTERNS = {
     _SSH: re.compile(r"(\w+::)?((\w+\+)?ssh://|[^/:@]+@[^/:]+:)", re.IGNORECASE),
     "s3": re.compile(r"s3::|[^/:]+\.amazonaws\.com/"),
     "gcs": re.compile(r"gcs::|www\.googleapis\.com/storage/"),
@@ -61,14 +61,17 @@ def services(modules: Iterable[Module], sources: Iterable[str] = ()) -> set[str]
         names.update(_providers(module).values(), _state_services(module))
         if any(_registry_host(source) not in _PUBLIC_REGISTRIES for source in _provider_sources(module).values()):
             names.add(_REGISTRY)
-        if not {"remote-exec", "file"}.isdisjoint(provisioners(module)):
+        if provisioners(module) & {"remote-exec", "file"}:
             names.add(_SSH)
     return names
 
 
 def credential_variables(names: set[str]) -> list[str]:
     """Return the entries of `env.optional` for services."""
-    listed = {entry for users, entries in _VARIABLES.items() if names.intersection(users) for entry in entries}
+    listed = set[str]()
+    for group, variables in _VARIABLES_BY_SERVICES.items():
+        if names.intersection(group):
+            listed.update(variables)
     return sorted(listed | {f"{name.upper()}_*" for name in names & _PREFIXED})
 
 
@@ -83,10 +86,10 @@ def unauthenticated_providers(modules: Iterable[Module]) -> list[str]:
             is_configured = any(map(_CREDENTIAL_ARGUMENT.search, block.settings))
             has_credentials.setdefault(types[block.name], []).append(is_configured)
     # Each alias of a provider authenticates separately.
-    configured = {name for name, blocks in has_credentials.items() if all(blocks)}
+    with_credential_arguments = {name for name, blocks in has_credentials.items() if all(blocks)}
     # The github provider reads GITHUB_TOKEN, which in a workflow is the job's own token.
-    covered = {name for name in used - {"github"} if credential_variables({name})}
-    return sorted(used - configured - covered - _WITHOUT_CREDENTIALS)
+    with_known_variables = {name for name in used - {"github"} if credential_variables({name})}
+    return sorted(used - with_credential_arguments - with_known_variables - _WITHOUT_CREDENTIALS)
 
 
 def provisioners(module: Module) -> set[str]:
@@ -117,7 +120,8 @@ def _provider_sources(module: Module) -> dict[str, str]:
 
 
 def _registry_host(provider_source: str) -> str:
-    return "".join(provider_source.lower().split("/")[:-2])
+    before_namespace = provider_source.lower().split("/")[:-2]
+    return "".join(before_namespace)
 
 
 def _state_services(module: Module) -> Iterator[str]:
@@ -127,11 +131,11 @@ def _state_services(module: Module) -> Iterator[str]:
     for encryption in (nested for block in module.of_type("terraform") for nested in block.nested("encryption")):
         yield _ENCRYPTION
         kinds = {kind for block in encryption.nested("key_provider") for kind in block.labels[:1]}
-        yield from (_KEY_PROVIDERS[kind] for kind in kinds & _KEY_PROVIDERS.keys())
+        yield from (_SERVICE_BY_KEY_PROVIDER[kind] for kind in kinds & _SERVICE_BY_KEY_PROVIDER.keys())
 
 
 def _source_services(source: str) -> list[str]:
-    if names := [name for name, pattern in _SOURCES.items() if pattern.match(source)]:
+    if names := [name for name, pattern in _MODULE_SOURCE_PATTERNS.items() if pattern.match(source)]:
         return names
     address = _REGISTRY_MODULE.fullmatch(source)
     if address is None:
