@@ -27,7 +27,7 @@ class Cache:
     """Stores bytes by namespace and key. Use it through a CacheTable.
 
     `path` is a private SQLite file, created on the first write; None disables caching. Above `limit` bytes, the least
-    recently used rows are evicted. `today` is the day number recorded as the time of use.
+    recently used half of the rows is evicted. `today` is the day number recorded as the time of use.
     """
 
     def __init__(self, path: Path | None, limit: int = 256 * 1024 * 1024, today: int = 0) -> None:

@@ -18,6 +18,7 @@ from nyl.git.trees import is_pointer
 from nyl.project.secrets import MERGE_CONFLICT, SOPS_MARKER, secret_values
 
 _ENCRYPTED = re.compile(r"ENC\[\w+,data:[^,]*,iv:(?P<version>[^,]{6})")
+"""A secret's version is the first six characters of its IV."""
 _UNENCRYPTED = "unencrypted"
 _CONTENT = re.compile(r"^(?![ \t]*[#;]).*\w", re.MULTILINE)
 """Matches a line that is neither a comment nor only punctuation."""
@@ -106,6 +107,7 @@ def missing_changes(base: SopsFile, ours: SopsFile, theirs: SopsFile) -> set[str
 
 
 def _has_any_value(values: Mapping[str, str], text: str) -> bool:
+    """Return whether a file has a non-empty value. If no key could be parsed, any line of content counts."""
     if values:
         return any(values.values())
     return _CONTENT.search(text) is not None

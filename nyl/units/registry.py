@@ -1,7 +1,12 @@
 """Find the built-in drivers and those that packages register in the entry point group `nyl.drivers`.
 
-An entry point is named after the package's API group and version, such as `acme.example/v1`. It refers to a sequence of
-drivers, or to a callable that returns one.
+A package registers a sequence of drivers, or a callable that returns one:
+
+    [project.entry-points."nyl.drivers"]
+    "acme.example/v1" = "acme_nyl:drivers"
+
+The entry point's name is the `apiVersion` of the package's kinds. In this file, `group` and `api_version` both mean
+that name. `DriverRegistry.find` describes a kind, including its schema, and `DriverRegistry.driver` returns its driver.
 """
 
 import hashlib
@@ -26,7 +31,7 @@ if TYPE_CHECKING:
 
 _ENTRY_POINT_GROUP = "nyl.drivers"
 INSTALL_DRIVER = "install the package that provides the driver"
-# Packages cannot add kinds to the built-in API group.
+# (API version, kind) -> (module, class). Packages cannot add kinds to the built-in API version, `UNITS`.
 _BUILT_IN: Mapping[tuple[str, str], tuple[str, str]] = MappingProxyType(
     {
         (UNITS, "Command"): ("nyl.units.commands.driver", "CommandDriver"),
@@ -162,6 +167,7 @@ class DriverRegistry:
         return driver
 
     def _package_drivers(self, api_version: str) -> "Mapping[str, Driver]":
+        """Return the drivers of a group's packages by kind, importing the packages on first use."""
         known = self._drivers_by_group.get(api_version)
         if known is None:
             packages = self._packages_by_group().get(api_version, ())

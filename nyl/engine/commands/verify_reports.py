@@ -1,15 +1,16 @@
 """Turn the results of `nyl verify` into state changes and messages. See docs/operations/drift.md.
 
-For example, the driver of `db` reports a resized database. `verify.py` stores that result in a `ReceiptVerification`,
-which parameters call a `look` or a `check`. Three things are derived from it:
+For example, the driver of `db` reports a resized database. `verify.py` stores that result in a `ReceiptVerification`
+(the parameters `look`, `looks` and `checks`). Three things are derived from it:
 
-* The unit's `row` in the report, whose `verdict` is `drifted`. Other verdicts are `clean`, `unverified` and `error`.
+* The unit's `row` in the report, whose `verdict` is a `Finding`: here `drifted`, otherwise `clean`, `unverified`
+  or `error`.
 * *Observations*, the documents that store the unit's drift and health in the state. `to_observations` builds them, and
   `changed_observations` selects those to write.
 * A warning from `verify_drift_warning`, which explains how the unit will be repaired.
 
-A driver can also report `failed_checks`, the unit's own health checks. These cause only warnings, whereas a
-verification that could not finish has the verdict `error`.
+A driver can also report `failed_checks`, the unit's *health checks*, such as Terraform's `check` blocks. These cause
+only warnings, whereas a verification that could not finish has the verdict `error`.
 """
 
 from collections import Counter
@@ -62,7 +63,7 @@ class ReceiptVerification(Struct, frozen=True):
     outcome: VerifyOutcome
     at: Instant
     upstream: Mapping[str, str] = {}
-    """The ID of the last run of this unit and of each dependency at the time of the check, by `environment/unit`.
+    """The ID of the last run of this unit and of each dependency during the verification, by `environment/unit`.
 
     It is empty unless the unit declares attestations.
     """
@@ -88,7 +89,7 @@ class ReceiptVerification(Struct, frozen=True):
 
     @property
     def report(self) -> UnitReport:
-        """The unit's section of the report."""
+        """The unit's row in the report."""
         outcome = self.outcome
         document = self.document
         if isinstance(outcome, Failed):
@@ -121,11 +122,11 @@ class DriftedUnit(Struct, frozen=True):
     safe: bool
     """Whether running it again is safe."""
     repair: DriftRepair
-    """The environment's `driftRepair` setting."""
+    """The environment's `driftRepair` setting: whether a reconcile repairs drift automatically."""
     policy: ApprovalPolicy | None = None
     """The effective approval policy."""
     repaired: bool = False
-    """Whether a person changed the unit with `nyl exec`. It then runs once approved, whatever `driftRepair` is."""
+    """Whether a person repaired the unit by hand with `nyl exec`. It then runs once approved, whatever `repair` is."""
     has_plan: bool = False
     """Whether its driver reports a change digest, with which a person can approve the plan."""
 
@@ -238,13 +239,13 @@ def discard_outdated_results(
 
 
 def unconfirmed_drift(units: Sequence[UnitReport], snapshot: StateSnapshot) -> dict[str, str]:
-    """Return the earlier drift's description for each unit that could not be checked, as after a failed repair."""
+    """Return the earlier drift's description for each unit that could not be verified, as after a failed repair."""
     names = (row.unit for row in units if _is_deployed_without_result(row, snapshot))
     return {name: drift for name in names if (drift := drift_of(snapshot.observed.get(name), snapshot))}
 
 
 def with_recorded_health_checks(row: UnitReport, snapshot: StateSnapshot) -> UnitReport:
-    """Add the recorded failed checks to a unit that could not be checked, because they are not known to pass."""
+    """If a unit could not be verified, add the health checks that failed last time, since they may still fail."""
     if not _is_deployed_without_result(row, snapshot):
         return row
     observation = observation_of(ObservationType.DRIFT, snapshot.observed.get(row.unit), snapshot)
@@ -253,7 +254,7 @@ def with_recorded_health_checks(row: UnitReport, snapshot: StateSnapshot) -> Uni
 
 
 def failed_check_warnings(environment: str, row: UnitReport) -> Iterator[Diagnostic]:
-    """Build NYL-VERIFY-CHECK for each message of a unit's failed checks."""
+    """Build NYL-VERIFY-CHECK for each message of a unit's failed health checks."""
     default_ending = " in an earlier verification, and could not run again" if row.verdict in _WITHOUT_RESULT else ""
     fix = Sentence("fix the cause or correct the check, then run ", command("verify", environment), " again")
     for name, texts in sorted(row.failed_checks.items()):
@@ -375,7 +376,6 @@ def _without_passes(document: Attestations, names: Sequence[str]) -> Attestation
 
 
 def _is_deployed_without_result(row: UnitReport, snapshot: StateSnapshot) -> bool:
-    """Return whether a unit is deployed, but this verification has no result for it."""
     document = snapshot.desired.get(row.unit)
     return row.verdict in _WITHOUT_RESULT and document is not None and document.lifecycle in _DEPLOYED
 

@@ -1,17 +1,15 @@
 """Start each unit as soon as its producers have finished and a *slot*, one of the run's worker threads, is free.
 
-`Scheduler.run` takes an *agenda* (`agenda.py`), which says which units are ready and what their results unblock. The
-agenda's *ledger* is the state with this run's results on top. A *wave* runs the ready units and all that they unblock.
-Its loop is `Scheduler._run_until_done`, and `Dispatcher` has its threads.
+Suppose that `app` depends on `db`. When `db` finishes, one push to the run ref saves its result and the start record of
+`app`. `app` starts only after that push succeeds. Results that arrive during a push share the next one.
 
-Suppose that `app` depends on `db`. The result of `db` shares one push with the start record of `app`, and `app` starts
-only after that push succeeds. Results that arrive during a push share the next one.
+Each push also reads new holds. So that a unit does not miss a hold while it waits for a slot, its start is recorded
+only once the slot is free. Deciding whether `app` must run may need a slow *evaluation*, such as its `fingerprint`
+program. That runs in a slot too, so that it never delays a push.
 
-The push also reads new holds. So that a unit does not miss a hold while it waits for a slot, its start is recorded only
-once the slot is free. Until then, the unit is in `_Wave.waiting`.
-
-Deciding on `app` may need a slow *evaluation*, such as its `fingerprint` program. That runs in a slot too, so that it
-never delays a push.
+Start reading at `Scheduler.run`. Its `agenda` says which units are ready and what their results unblock, and
+`agenda.ledger` is the state with this run's results on top. A *wave* runs the ready units and all that they unblock.
+`Scheduler._run_until_done` is the loop of a wave, and `Dispatcher` has its threads.
 """
 
 import heapq
@@ -158,7 +156,7 @@ class Dispatcher:
         return max(ends, default=None)
 
     def withdraw(self, names: Collection[str] | None = None) -> frozenset[str]:
-        """Cancel and return the queued units, or those in `names`. They have had no effect."""
+        """Cancel and return the units that no thread has picked up yet. `names` limits this to some units."""
         wanted = self._futures if names is None else self._futures.keys() & names
         withdrawn = frozenset(name for name in wanted if self._futures[name].cancel())
         for name in withdrawn:
@@ -302,7 +300,7 @@ class Scheduler:
         self._revoked_start_records: set[str] = set()
         """The units whose start records the next push removes."""
         self._must_push = False
-        """Whether a result or a withdrawn start is waiting for a push."""
+        """Whether a result or a revoked start record is waiting for a push."""
         self._replaced_documents: dict[str, DesiredUnit | None] = {}
         """The documents that the start records replaced in the ledger, so that a start can be undone."""
         self.outcome = RunOutcome()
@@ -445,7 +443,7 @@ class Scheduler:
             self._record_unapproved_plan(ended.unit, ended.outcome, agenda)
             return
         if not _teardown_continues(ended, agenda.ledger.observed_of(ended.unit)):
-            # A unit in `ended` does not start again in this run.
+            # A unit in `outcome.ended` does not start again in this run.
             self.outcome.ended[ended.unit] = ended
         checkpoint = agenda.checkpoint(ended)
         agenda.ledger.results[ended.unit] = checkpoint
@@ -489,8 +487,9 @@ class Scheduler:
         if not is_prevented:
             self._start(started, wave)
             return
-        # The push has written the start record, except if it found the unit in `ledger.holds`, the holds that were sent
-        # to this run. A unit can also be held in the state, or under its former name, and then has a record to revoke.
+        # The push skips the start record of a unit in `ledger.holds`, the holds that `nyl hold` sent to this run.
+        # It writes the record in all other cases: the run has stopped, the hold is in the state, or the hold was sent
+        # under the unit's former name.
         has_start_record = name not in ledger.holds
         if has_start_record:
             self._revoke_start_record(name)
@@ -505,8 +504,8 @@ class Scheduler:
         uncollected = wave.dispatcher.succeeded
 
         def new_results() -> dict[str, Checkpoint]:
-            # The session calls this while it retries the push, and saves the results in case the job is killed during
-            # the outage. Slot threads add entries meanwhile, so iterate over a copy.
+            # While it retries the push, the session saves these results locally, in case the job is killed. `pop` only
+            # avoids saving one twice: `Dispatcher.ended` still returns it. Slot threads add entries, so copy the keys.
             return {name: wave.agenda.checkpoint(uncollected.pop(name)) for name in list(uncollected)}
 
         batch = Batch(

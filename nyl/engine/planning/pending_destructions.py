@@ -7,6 +7,8 @@ work is then the pull request's own, but the merge must not approve the replacem
 If a unit's plan would lose data, `with_pending_destructions` therefore plans the unit a second time, at the base. That
 runs no tool if the unit is current there. `shared_destructions` then compares the two plans. If the base's plan fails,
 no destruction is pending, because the pull request may be the fix for that failure.
+
+A plan's report has a `section` for each environment, and in it a `row` for each unit.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -29,7 +31,6 @@ from nyl.units.outcomes import ResourceAction, ResourceChange
 from nyl.units.terraform.replacements import resource_type, routine_types, with_routine
 
 _Plans = Mapping[UnitAddress, UnitReport]
-"""Unit -> its *row*, which is its entry in a plan's report. An environment's entry is a *section*."""
 
 
 def with_pending_destructions(workspace: Workspace, report: Report, base: str, concurrency: int | None) -> Report:
@@ -63,7 +64,7 @@ def shared_destructions(
     # A `leftover` is an object that a failed apply left behind. The pull request that fixes the failure may destroy it.
     waiting = {change for change in lost_resources(at_base) if not change.leftover}
     moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
-    # Only a waiting change without an exact match can match by type.
+    # If the pull request has a waiting change at the same address, no other resource may match that change by type.
     unmatched_types = {_type_and_action(change) for change in waiting.difference(proposed)}
     types_masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
 
@@ -99,7 +100,8 @@ def _plans_at_base(invocation: Invocation, sections: Sequence[EnvironmentReport]
         name = section.environment
         old = prepare_at_commit(workspace, invocation.sources, name, str(section.base_source))
         base_environments[name] = old
-        # The base is planned with the pull request's secrets, so the effect of a changed one would look like old work.
+        # The base is planned with the pull request's secrets. Skip the units whose secrets changed, because a
+        # destruction that a new secret causes would appear in both plans.
         comparable = old.units.keys() - units_with_changed_secrets(workspace, old, base)
         for row in filter(_has_own_data_loss, section.units):
             address = UnitAddress(row.unit, name)
@@ -133,13 +135,14 @@ def _plan_with_producers(
             address = UnitAddress(row.unit, section.environment)
             # The planner keeps a forecast only for the units that may run.
             if forecast := planner.forecasts.get(address):
-                # Take the key from the forecast, because the row of a unit that waits for a producer has none.
+                # After the merge, the key shows whether the base has been deployed. Take it from the forecast, because
+                # the row of a unit that waits for a producer has no key.
                 plans[address] = replace(row, execution_key=forecast.key)
     return plans
 
 
 def _invocation_for(invocation: Invocation, environments: Sequence[PreparedEnvironment]) -> Invocation:
-    """Return a copy of `invocation` that selects the environments `environments` and checks no policies.
+    """Return a copy of `invocation` that selects `environments` and checks no policies.
 
     `environments` must list an environment after those that contain its producers.
     """
@@ -174,7 +177,8 @@ def _resources_after_merge(
     """Return a unit's planned changes as they will count after the merge.
 
     Replacing a resource whose type is in the unit's `routineReplacements` counts as an update. If the pull request adds
-    a type there, its own plan still shows a destruction, for the reviewer. That replacement will not keep waiting.
+    a type there, its own plan still shows a destruction for the reviewer. After the merge it is an update, and
+    therefore not pending.
     """
     new = prepare_at_commit(invocation.workspace, invocation.sources, section.environment, str(section.source))
     return with_routine(row.resources or (), routine_types(new.units[row.unit].rendered.spec))

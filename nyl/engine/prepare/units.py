@@ -201,7 +201,8 @@ def check_units(
 ) -> dict[str, CheckedUnit]:
     """Check an environment's enabled units and their references, adding every error to `problems`.
 
-    `nameable` has whatever else the references may refer to. Units with errors are returned too.
+    A reference may name one of `units`, or something in `nameable`, such as another environment's unit or a
+    PromotionPath. Units with errors are returned too.
     """
     producers = _Producers(own={**dict.fromkeys(nameable.broken), **units}, scope=nameable)
 

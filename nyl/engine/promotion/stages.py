@@ -5,11 +5,8 @@ prod, `Stages.rejections` checks prod, then staging, then dev. B is *rejected* i
 staging back from it, or if an attestation of staging or dev has failed for it. B also *inherits* the failure of an
 earlier commit until that attestation passes again. `is_undone` separately checks whether the source has reverted B.
 
-Each promotion's record stores a *summary* of the unfixed failures (`failure_summaries`) and rolled-back versions
-(`rollback_summary`), and later searches stop reading history there. A stage's whole history is read if no summary
-applies: in a path's first promotion, for a newly declared attestation, after the history was rewritten, and in a
-rollback to a version that is older than every summary. It is also read while a version inherits another commit's
-failure, because a summary omits the older passes that may have cleared it.
+So that the next search need not read the whole history again, each promotion's record stores *summaries* of the unfixed
+failures (`failure_summaries`) and of the rolled-back versions (`rollback_summary`).
 
 A `state` is a version on which a stage has settled. A `scope` is an attestation's unit, or the environment.
 """
@@ -88,7 +85,7 @@ class Stages:
     _ancestry: dict[tuple[str, str], bool | None] = field(default_factory=dict)
 
     def log(self, environment: str) -> EvidenceLog:
-        """Return an environment's history. Its state is fetched once."""
+        """Return the reader of an environment's past attestations and promotions. Its state is fetched once."""
         if environment not in self._logs:
             self._logs[environment] = EvidenceLog(self.read(self.workspace.worktree.environments[environment]))
         return self._logs[environment]
@@ -113,9 +110,10 @@ class Stages:
     def records(self, path: PromotionPath) -> Iterator[PromotionRecord]:
         """Yield `history` in the order in which a rollback searches it for a commit.
 
-        Of two records with the same commit, one that the target deployed must come first. A record that was replaced
-        before any reconcile therefore follows the next older deployed one: v3, v1, then the unused v2. If it was a
-        rollback or overrode one, it may repeat the commit of any older record, so it comes last.
+        Of two records with the same commit, the one that the target deployed must come first. A record is *unused* if
+        it was replaced before any reconcile, and then follows the next older deployed record. If v2 is unused, the
+        history v3, v2, v1 becomes v3, v1, v2. An unused record that was a rollback or overrode a rejection may repeat
+        the commit of any older record, so it comes last.
         """
         postponed: list[PromotionRecord] = []
         unused_rollbacks: list[PromotionRecord] = []
@@ -252,6 +250,7 @@ class Stages:
         return tuple(summaries)
 
     def _summarize_stage(self, check: _Check, environment: str) -> FailureSummary:
+        """Build a new summary from a stage's stored summary and its results since then."""
         log = self.log(environment)
         commit, declared = check.visited[environment]
         attestations = []
@@ -267,7 +266,11 @@ class Stages:
         return FailureSummary(environment, tip.commit, commit, tuple(attestations), directory=tip.paths.path)
 
     def _summary(self, check: _Check, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
-        """Return a stored summary that has the attestation, and was made for `commit` or one of its ancestors."""
+        """Find a stored summary that has the attestation, and was made for `commit` or one of its ancestors.
+
+        Without one, callers read the stage's whole history: in a path's first promotion, for a newly declared
+        attestation, and in a rollback to a version older than every summary. They also do so if that was rewritten.
+        """
         records = chain([check.record] if check.record else [], islice(self.history(check.path), _SEARCHED_RECORDS))
         for record in records:
             for summary in record.failure_summaries:

@@ -61,7 +61,7 @@ from nyl.units.outcomes import Failed, FailureCategory, Removed, Uncertain, Wait
 
 
 class Settlement(Struct, frozen=True):
-    """The result of `settle_units`, which matches the recorded units to the ownership set."""
+    """The units that `settle_units` marked as leaving or returning. This is unrelated to a *settled* environment."""
 
     owned: Mapping[str, Kind]
     """The ownership set with each unit's declared kind."""
@@ -107,9 +107,10 @@ class TeardownRecord(Struct):
     previews: dict[str, tuple[str, ...]] = {}
     """Unit whose teardown may start -> the previews that use it."""
     heirs: set[str] = field(default_factory=set)
-    """Units with Retain, or tombstones, whose only change is that they took over a released unit's producers.
+    """Units with Retain, or tombstones, whose only change is that they inherited a released unit's producers.
 
-    If `data` uses `ready`, which uses `server`, releasing `ready` records `server` as a producer of `data`.
+    Suppose that `data` has Retain and uses `ready`, which uses `server`. Releasing `ready` makes `data` an heir: it
+    records `server` as a producer, and therefore still protects `server` from a teardown.
     """
 
     def effect_of(self, kinds: RecordedKinds, document: DesiredUnit) -> LeavingEffect:
@@ -164,7 +165,7 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
 def undo_settlement(ledger: Ledger, settlement: Settlement, kept: Set[str]) -> None:
     """Undo `settle_units`, so that it can be repeated after another writer has changed the state.
 
-    `kept` lists the units that have progressed since, such as started teardowns.
+    The units in `kept` are not reset, because this run has started them or imported their results.
     """
     changed = settlement.moves.keys() | settlement.updated
     for name in changed - kept:
@@ -179,8 +180,8 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
     """
     name = document.unit.name
     uid = document.unit.uid
-    # The ledger's document may have a newer policy than the stored one, such as Retain. `undo_settlement` discards that
-    # document, so the policy is saved in `kinds` for the next call of `settle_units`.
+    # This run may have put a newer policy in the ledger, such as Retain where the state has Teardown. Remember it in
+    # `kinds`, so that Retain still applies if `undo_settlement` resets the ledger and `settle_units` runs again.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -303,8 +304,8 @@ def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, Desi
     torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
     documents = dict(ledger.snapshot.desired)
     newly_leaving = settlement.having(LifecycleChange.LEFT)
-    # The snapshot is also outdated for a newly leaving unit that an earlier hotfix lacked: it has a tombstone, which
-    # `find_leaving` would skip. `settlement.before` has the active unit.
+    # If a hotfix lacked a unit and this commit removes it, the snapshot has a tombstone, which `find_leaving` would
+    # skip. Newly leaving units are therefore taken from `settlement.before`, where they are active.
     for name in changed_by_dead_runs.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
@@ -402,11 +403,11 @@ def teardown_checkpoint(facts: RunFacts, ended: Ended, recorded: ObservedUnit | 
 
 
 def as_recorded(ended: Ended, document: DesiredUnit, observed: ObservedUnit | None) -> Ended:
-    """Return the result to record for a teardown. If only its plan failed, change the category to START.
+    """Return the result to record for a teardown, in which a failed plan has the category START, not EXECUTION.
 
-    A recorded failure of the category EXECUTION means that some resources are destroyed. The next attempt would then
-    skip the project's policies, which check plans. The category also changes in a project without policies, because a
-    policy may be added before that attempt.
+    For example, a teardown fails while it plans, and so destroys nothing. Recorded as EXECUTION, it would count as
+    partly done, and the next attempt would skip the policies that check its plan. The category also changes in a
+    project without policies, because a policy may be added before that attempt.
     """
     outcome = ended.outcome
     if not isinstance(outcome, Failed):
@@ -430,7 +431,7 @@ def driver_options(document: DesiredUnit, observed: ObservedUnit | None, *, allo
 
 
 def with_source_fix(unit: UnitIdentity, error: NylError) -> NylError:
-    """Suggest --source if a teardown's recorded commit is missing."""
+    """Return `error`, with the advice to pass --source if the commit that a teardown needs is missing."""
     diagnostic = error.diagnostic
     if diagnostic.code is not Code.SOURCE_MISSING:
         return error

@@ -77,8 +77,8 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
 
     The printed steps reconcile these units with that --source again, so that the rollback is kept.
     """
-    # If a fix followed the rollback, do not advise the rollback's commit. A reconcile imports a result as a receipt
-    # only if its own commit has the same inputs, so the fix's results would become uncertain.
+    # Suppose that a fix followed the rollback. A reconcile at the rollback's commit would import the fix's results as
+    # uncertain, because their inputs differ from that commit's. No commit is advised in that case.
     if leaves_chosen_commit(runs):
         return {}
     chosen: dict[str, list[str]] = {}

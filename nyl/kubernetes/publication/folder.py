@@ -1,7 +1,10 @@
-"""Write a rendered tree to a local directory, without following symlinks.
+"""Write a DeploymentTarget's rendered manifests, its *tree*, to a local directory, without following symlinks.
 
-A pending index is written first and replaces the current index last. After an interruption, a file that matches either
-index counts as unmodified, so any later write can continue.
+The *index*, `_nyl/index.json`, has the digest of each file that nyl owns. `OutputTree` compares it with the directory
+to find obsolete files and manual edits, and accesses the files through `OutputFolder`.
+
+A write saves the new index as `_nyl/.pending.json`, changes the files, and then renames that to `index.json`. After an
+interruption, a file that matches either index counts as unmodified, so any later write can continue.
 """
 
 import hashlib
@@ -37,7 +40,9 @@ class _ExistingTree(Struct, frozen=True):
     index: Index | None
     """Includes the files of an interrupted write."""
     pending: bool
+    """Whether an interrupted write left a pending index."""
     files: dict[str, bool]
+    """Path -> whether it is a regular file rather than, for example, a symlink."""
 
 
 class OutputTree:
@@ -82,6 +87,8 @@ class OutputTree:
         return _ExistingTree(index, pending is not None, files)
 
     def _recover_index(self, index: Index | None, pending: Index, files: dict[str, bool]) -> Index:
+        """Return an index of the files that an interrupted write left between `index` and `pending`."""
+        # An index lists the files of removed Applications under `kept` instead of `files`, while Argo CD needs them.
         old_files = index.files if index else {}
         owned = {path: digest for path, digest in old_files.items() if path not in pending.kept}
         digests = self._folder.digests(owned.keys() | pending.files.keys(), files)
@@ -106,11 +113,13 @@ class OutputTree:
         return replace(update, writes_index=True) if existing.pending else update
 
     def _reject_nested(self, path: str, tree: RenderedTree) -> None:
+        """Raise NYL-TREE-FOREIGN if the index at `path`, in a subdirectory, belongs to another target."""
         nested = self._read_index(path)
         if nested is not None and nested.target != tree.target.name:
             raise foreign_tree(str(self._folder.path / path.removesuffix(f"/{INDEX_PATH}")), nested.target, tree.target)
 
     def _apply(self, tree: RenderedTree, update: TreeUpdate, existing: _ExistingTree) -> None:
+        """Write the update. Tests can interrupt it at each `faults.point`."""
         folder = self._folder
         changes = update.changes
         if existing.pending and existing.index is not None:

@@ -1,14 +1,19 @@
-"""Find the environment variables with which a module's providers, backends and remote modules authenticate."""
+"""Find the environment variables with which a module's providers, backends and remote modules authenticate.
+
+For a module with an `s3` backend and a `cloudflare` provider, `services` returns these two names, and
+`credential_variables` turns them into `["AWS_*", "CLOUDFLARE_*"]`. Discovery adds those to the unit's `env.optional`,
+the variables that it receives if they are set, and asks the user about the `unauthenticated_providers`.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from nyl.units.terraform.analysis.configuration import Module, constant
 
+# A service is the name of a provider or backend, or one of these three.
 _SSH = "SSH access"
 _REGISTRY = "a private registry"
 _ENCRYPTION = "state encryption"
-"""Services that are not a provider or backend."""
 _VARIABLES_BY_SERVICES = {
     (_SSH,): ("SSH_AUTH_SOCK", "GIT_SSH", "GIT_SSH_COMMAND"),
     (_REGISTRY,): ("TF_TOKEN_*", "TF_CLI_CONFIG_FILE"),
@@ -36,21 +41,24 @@ _PREFIXED = {
     *("auth0", "cloudflare", "consul", "databricks", "digitalocean", "docker", "fastly", "grafana", "hcloud", "heroku"),
     *("keycloak", "linode", "nomad", "oci", "okta", "pagerduty", "sentry", "snowflake", "sops", "tailscale", "vault"),
 }
-"""Providers whose variables start with their name."""
+"""Providers whose variables start with their name, such as `VAULT_*`."""
 _WITHOUT_CREDENTIALS = {
     *("archive", "assert", "cloudinit", "ct", "dns", "external", "ignition", "jsonnet", "local", "null", "random"),
     *("template", "terraform", "time", "tls"),
 }
 _SERVICE_BY_KEY_PROVIDER = {"aws_kms": "aws", "gcp_kms": "google", "azure_vault": "azurerm", "openbao": "vault"}
+# The service that downloads a module, as SSH does for `git@github.com:a/b.git` and S3 for `s3::https://...`.
 _MODULE_SOURCE_PATTERNS = {
     _SSH: re.compile(r"(\w+::)?((\w+\+)?ssh://|[^/:@]+@[^/:]+:)", re.IGNORECASE),
     "s3": re.compile(r"s3::|[^/:]+\.amazonaws\.com/"),
     "gcs": re.compile(r"gcs::|www\.googleapis\.com/storage/"),
 }
+# `[HOST/]NAMESPACE/NAME/PROVIDER[//SUBDIRECTORY]`. In Terraform, `github.com/a/b/c` is a Git repository instead.
 _REGISTRY_MODULE = re.compile(
     r"(?!github\.com/|bitbucket\.org/)(?:(?P<host>[\w-]+(?:\.[\w-]+)+(?::\d+)?)/)?[\w-]+/[\w-]+/(?P<provider>\w+)(?://.*)?"
 )
 _PUBLIC_REGISTRIES = ("", "registry.terraform.io", "registry.opentofu.org", "terraform.io")
+# The arguments of a provider block that supply credentials, such as `api_key`.
 _CREDENTIAL_ARGUMENT = re.compile(r"token|secret|password|credentials|key$|app_auth")
 
 
@@ -67,7 +75,7 @@ def services(modules: Iterable[Module], sources: Iterable[str] = ()) -> set[str]
 
 
 def credential_variables(names: set[str]) -> list[str]:
-    """Return the entries of `env.optional` for services."""
+    """Return the names and patterns of the variables that these services read."""
     listed = set[str]()
     for group, variables in _VARIABLES_BY_SERVICES.items():
         if names.intersection(group):
@@ -87,7 +95,7 @@ def unauthenticated_providers(modules: Iterable[Module]) -> list[str]:
             has_credentials.setdefault(types[block.name], []).append(is_configured)
     # Each alias of a provider authenticates separately.
     with_credential_arguments = {name for name, blocks in has_credentials.items() if all(blocks)}
-    # The github provider reads GITHUB_TOKEN, which in a workflow is the job's own token.
+    # The table omits the github provider's GITHUB_TOKEN, which in a workflow is the job's own token.
     with_known_variables = {name for name in used - {"github"} if credential_variables({name})}
     return sorted(used - with_credential_arguments - with_known_variables - _WITHOUT_CREDENTIALS)
 
@@ -108,10 +116,12 @@ def _providers(module: Module) -> dict[str, str]:
 
 
 def _provider_sources(module: Module) -> dict[str, str]:
+    """Map the local name of each required provider to its source, such as `do` to `digitalocean/digitalocean`."""
     requirements: dict[str, object] = {}
     for block in module.of_type("terraform"):
         for nested in block.nested("required_providers"):
             requirements |= {name: constant(expression) for name, expression in nested.attributes.items()}
+        # In a `.tf.json` file, `required_providers` is an attribute instead of a block.
         in_json = constant(block.attributes.get("required_providers", ("literal", None)))
         if isinstance(in_json, Mapping):
             requirements |= in_json
@@ -120,6 +130,7 @@ def _provider_sources(module: Module) -> dict[str, str]:
 
 
 def _registry_host(provider_source: str) -> str:
+    """Return `tf.example.com` for `tf.example.com/acme/db`, and an empty string for `hashicorp/aws`."""
     before_namespace = provider_source.lower().split("/")[:-2]
     return "".join(before_namespace)
 
