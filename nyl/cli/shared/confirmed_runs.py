@@ -53,9 +53,7 @@ def reconcile_confirmed(request: ReconcileRequest, view: View) -> Exit:
                 summary = partial(result_summary, local=request.local)
                 return _present(finished, plans, view, terminal_chunks, summary)
         if not _ask(question, request, finished, plans, view):
-            # Some diagnostics only suggest a command that does the same as "yes". Omit them, as if already printed.
-            view.printed.add(filter(question.replaces, finished.report.all_diagnostics))
-            return _present(finished, plans, view, partial(questions.declined_results, question), declined_summary)
+            return _present_declined(question, finished, plans, view)
         view.write("\n")
         earlier_passes = finished.report
         request = rules.confirmed_request(request, earlier_passes, question)
@@ -100,6 +98,13 @@ def _ask(question: rules.Question, request: ReconcileRequest, finished: Finished
     losses = partial(questions.reconcile_losses, question, request)
     _present(shown, plans, view, partial(questions.stopped_plans, question), losses)
     return confirm(f"\n{questions.reconcile_prompt(question)}")
+
+
+def _present_declined(question: rules.Question, finished: Finished, plans: HeldPlans, view: View) -> Exit:
+    # Some diagnostics only suggest a command that does the same as "yes". Omit them, as if already printed.
+    redundant = filter(question.replaces, finished.report.all_diagnostics)
+    view.printed.add(redundant)
+    return _present(finished, plans, view, partial(questions.declined_results, question), declined_summary)
 
 
 def _present(

@@ -131,19 +131,19 @@ class SourceReader:
 
     def _from_unit(self, binding: Binding, source: FromUnit) -> Bound:
         units = self._context.units
-        key = str(binding.address)
+        release = str(binding.address)
         origin = InputSource(source.key)
         describe = describe_unit_reference if origin is InputSource.UNIT else describe_promotion_reference
         if units is None or units.values is None:
             return Bound(origin, binding.place, detail=describe(source.reference), is_known=False)
-        return Bound(origin, binding.place, units.values[key][binding.input], describe(source.reference))
+        return Bound(origin, binding.place, units.values[release][binding.input], describe(source.reference))
 
     def _from_publication(self, binding: Binding, source: FromPublication) -> Bound:
         if source.carry is not None:
             carried = self._sources.carry(source.carry)
             if carried is not None:
                 self._state_files[source.path] = CarriedFile(source.path, carried)
-                document = self._document(carried_key(source.path), source.carry, lambda: carried, source.path)
+                document = self._document(carried_key(source.path), source.carry, lambda: carried, kept_as=source.path)
                 return _select_value(binding, InputSource.CARRIED, document, source.pointer, source.carry)
         stored = self._read_state_file(source.path)
         if stored is None:
@@ -156,12 +156,12 @@ class SourceReader:
         document = self._document(publication_key(source.path), source.path, lambda: stored)
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
 
-    def _document(self, key: str, file: str, read: Callable[[], bytes], kept_as: str | None = None) -> Any:
-        if key not in self._documents:
+    def _document(self, provenance_key: str, file: str, read: Callable[[], bytes], kept_as: str | None = None) -> Any:
+        if provenance_key not in self._documents:
             content = read()
-            self.provenance[key] = hashlib.sha256(content).hexdigest()
-            self._documents[key] = read_document(content, file, kept_as)
-        return self._documents[key]
+            self.provenance[provenance_key] = hashlib.sha256(content).hexdigest()
+            self._documents[provenance_key] = read_document(content, file, kept_as)
+        return self._documents[provenance_key]
 
     def _warn_if_branch_is_unknown(self) -> None:
         state = self._sources.state

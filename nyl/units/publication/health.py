@@ -248,11 +248,10 @@ def _judge_sync(live: LiveApplication, revisions: Collection[str], *, is_catalog
     out_of_sync = [resource for resource in status.resources if resource.status == "OutOfSync"]
     leftovers = [resource for resource in out_of_sync if resource.requires_pruning]
     only_leftovers_differ = bool(leftovers) and leftovers == out_of_sync
-    # A leftover is kept on purpose if it has survived a sync, or if the sync policy never prunes.
-    accepts_leftovers = was_synced or never_prunes
-    if is_catalog:
-        # A leftover Application keeps its workloads running. Accept it only after a sync with pruning has skipped it.
-        accepts_leftovers = was_synced and last.operation.sync.prune
+    # A leftover is kept on purpose if it has survived a sync, or if the sync policy never prunes. The catalog is
+    # stricter, because a leftover Application keeps its workloads running: a sync with pruning must have skipped it.
+    survived_pruning = was_synced and last.operation.sync.prune
+    accepts_leftovers = survived_pruning if is_catalog else (was_synced or never_prunes)
 
     prune_option = " --prune" if leftovers and not accepts_leftovers else ""
     fix = f"sync it manually with `argocd app sync {live}{prune_option}`"

@@ -123,7 +123,8 @@ def _with_pod_problems(
     # A crash loop is DEGRADED. A crash that may not be a loop is PROGRESSING, which only replaces HEALTHY: `nyl verify`
     # revokes a passed attestation for a state such as WAITING, but would keep it for PROGRESSING.
     state = finding.state
-    if finding.state is State.HEALTHY or worst.state is State.DEGRADED:
+    is_crash_loop = worst.state is State.DEGRADED
+    if is_crash_loop or finding.state is State.HEALTHY:
         state = max(finding.state, worst.state)
     return replace(
         finding,

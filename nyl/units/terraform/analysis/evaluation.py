@@ -14,7 +14,7 @@ describes every possible result:
 """
 
 import posixpath
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from msgspec import Struct
@@ -99,12 +99,12 @@ class Scope:
         expression = block.attributes[name]
         if expression[0] == "literal":  # the same in every instance
             return expression[1]
-        key = (id(block), name)
-        if key not in self._values:
-            self._values[key] = ANY  # the result of a reference cycle that leads back to this attribute
+        cache_key = (id(block), name)
+        if cache_key not in self._values:
+            self._values[cache_key] = ANY  # the result of a reference cycle that leads back to this attribute
             frames = self.instances(block, Frame((block.location.file,)))
-            self._values[key] = either([self.evaluate(expression, frame) for frame in frames])
-        return self._values[key]
+            self._values[cache_key] = either([self.evaluate(expression, frame) for frame in frames])
+        return self._values[cache_key]
 
     def instances(self, block: HclBlock, frame: Frame) -> list[Frame]:
         """Return one frame per element of a block's `for_each`, with `each` or a `dynamic` block's iterator set."""
@@ -183,28 +183,31 @@ class Scope:
     def _convert(self, constraint: Expression, value: Value) -> Value:
         """Apply a variable's type, such as `set(string)`. That creates sets and fills in optional attributes."""
         match constraint:
-            case ["call", ["optional", _], inner, *default]:  # optional(string, "default")
+            case ["call", ["optional", _], inner_type, *default]:  # optional(string, "default")
                 if value is None and default:
                     value = self.evaluate(default[0], Frame(files=("",)))
-                return self._convert(inner, value)
+                return self._convert(inner_type, value)
             case ["literal", str(source)] if "(" in source:  # JSON syntax has the constraint in a string
                 return ANY
             case _ if not isinstance(value, list | dict):
                 return value
             case ["call", ["object", _], ["map", _, *fields]]:  # object({name = string})
                 attributes = {}
-                for key, inner in zip(fields[::2], fields[1::2], strict=True):
-                    name = key[1]  # `key` is `["literal", name]`
-                    attributes[name] = apply(partial(self._convert, inner), lookup(value, name, None))
+                for name_literal, inner_type in zip(fields[::2], fields[1::2], strict=True):
+                    name = name_literal[1]
+                    attributes[name] = apply(partial(self._convert, inner_type), lookup(value, name, None))
                 return attributes
-            case ["call", [kind, _], inner]:  # list(string), set(string) or map(string)
-                items = {key: apply(partial(self._convert, inner), item) for key, item in elements(value)}
-                if kind == "set":
-                    return to_set(items)
-                if isinstance(value, list):
-                    return list(items.values())
-                return FUNCTIONS["tolist"](items) if kind == "list" else items
+            case ["call", [kind, _], inner_type]:  # list(string), set(string) or map(string)
+                return self._convert_collection(kind, inner_type, value)
         return value
+
+    def _convert_collection(self, kind: str, item_type: Expression, value: Value) -> Value:
+        items = {key: apply(partial(self._convert, item_type), item) for key, item in elements(value)}
+        if kind == "set":
+            return to_set(items)
+        if isinstance(value, list):
+            return list(items.values())
+        return FUNCTIONS["tolist"](items) if kind == "list" else items
 
     def _object(self, *address: str) -> Value:
         """Return the configured arguments of a resource or data source, or the outputs of a module call."""
@@ -249,14 +252,13 @@ class Scope:
             case "jsondecode" | "yamldecode", [["call", ["file", _], path]]:  # jsondecode(file(path))
                 return apply(self._reads.decode, self.evaluate(path, frame))
         if name.startswith("file") or name == "templatefile":
-            padded = [*arguments, ANY, ANY]  # `_read` takes two arguments, and a missing one is unknown
-            return either(self._read(name, padded, Location(frame.files[-1], line), frame))
+            return either(self._read(name, arguments, Location(frame.files[-1], line), frame))
         function = self._reads.absolute if name == "abspath" else FUNCTIONS.get(name)
         return apply(function, *arguments) if function else ANY
 
     def _read(self, function: str, arguments: Sequence[Value], location: Location, frame: Frame) -> Iterator[Value]:
         """Report the files that a function such as `file` or `fileset` reads, and yield its possible results."""
-        paths, pattern_or_variables, *_ = arguments
+        paths, pattern_or_variables, *_ = (*arguments, ANY, ANY)  # a missing argument is unknown
         for path in _possible_strings(paths):
             if function == "fileset":
                 patterns = _possible_strings(pattern_or_variables)
@@ -264,12 +266,14 @@ class Scope:
                 continue
             files = self._reads.file(path, location, optional=frame.ignores_errors or function == "fileexists")
             if function == "templatefile":
-                # Evaluate each template too, because it may read more files. Skip one that is already being rendered.
-                names = {key: apply(lookup, pattern_or_variables, key) for key, _ in elements(pattern_or_variables)}
-                for file, template in self._reads.templates(set(files) - set(frame.files)):
-                    inner = Frame((*frame.files, file), names, frame.ignores_errors)
-                    self.evaluate(template.attributes[TEMPLATE], inner)
+                self._evaluate_templates(files, pattern_or_variables, frame)
             yield ANY
+
+    def _evaluate_templates(self, files: Iterable[str], variables: Value, caller: Frame) -> None:
+        """Evaluate templates, because they may read more files. Skip those that are already being rendered."""
+        names = {key: apply(lookup, variables, key) for key, _ in elements(variables)}
+        for file, template in self._reads.templates(set(files) - set(caller.files)):
+            self.evaluate(template.attributes[TEMPLATE], Frame((*caller.files, file), names, caller.ignores_errors))
 
 
 def _combine(kind: str, symbol: str, values: list[Value]) -> Value:

@@ -24,13 +24,13 @@ _AMBIGUOUS_ARGUMENTS = ("filename", "source")
 
 def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, worktree: Path) -> list[str]:
     """Return the ignored paths and globs that the blocks read and do not write, from the repository root."""
-    read = _read_by_functions(blocks, reads, worktree)
+    needed = _read_by_functions(blocks, reads, worktree)
     # Functions read their files during the plan, but a program can create the file that an argument refers to.
     if not any(runs_program(block) for _, block in blocks):
-        read |= _located(reads, [path for scope, block in blocks for path in _read_arguments(scope, block)])
-    written = _located(reads, [path for scope, block in blocks for path in _written_arguments(scope, block)])
+        needed |= _repository_paths(reads, [path for scope, block in blocks for path in _read_arguments(scope, block)])
+    written = _repository_paths(reads, [path for scope, block in blocks for path in _written_arguments(scope, block)])
     ignored = []
-    for path in read:
+    for path in needed:
         is_written_by_init = ".terraform" in path.split("/")
         if is_written_by_init or _is_written(path, written) or _is_tracked_or_external(reads.tree, path):
             continue
@@ -80,7 +80,7 @@ def _strings(scope: Scope, block: HclBlock, *names: str) -> Iterator[str]:
     return (value for value in values if isinstance(value, str))
 
 
-def _located(reads: FileReads, paths: Sequence[str]) -> set[str]:
+def _repository_paths(reads: FileReads, paths: Sequence[str]) -> set[str]:
     """Convert paths to ones from the repository root, and omit those outside it."""
     root = f"{CLONE}/"
     return {path.removeprefix(root) for path in map(reads.absolute, paths) if path.startswith(root)}

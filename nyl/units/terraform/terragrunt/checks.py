@@ -73,13 +73,13 @@ def config_problems(config: TerragruntConfig, program: str) -> Iterator[tuple[st
 
 def _extra_argument_problems(config: TerragruntConfig) -> Iterator[tuple[str, str]]:
     commands_with_workspace: set[str] = set()
-    for location, get in config.blocks("terraform", "extra_arguments"):
-        commands = set(strings(get("commands")))
-        arguments = options_in(" ".join(strings(get("arguments"))))
-        names = _variable_names(get("env_vars"))
-        has_files = get("required_var_files") or get("optional_var_files")
+    for location, attribute in config.blocks("terraform", "extra_arguments"):
+        commands = set(strings(attribute("commands")))
+        cli_options = options_in(" ".join(strings(attribute("arguments"))))
+        names = _variable_names(attribute("env_vars"))
+        has_files = attribute("required_var_files") or attribute("optional_var_files")
         has_variables = has_files or any(name.startswith("TF_VAR_") for name in names)
-        has_plan_options = arguments.keys() & STOPPING  # such as -target or -var
+        has_plan_options = cli_options.keys() & STOPPING  # such as -target or -var
         if is_apply_only(commands) and (has_variables or has_plan_options):
             problem = f"the `extra_arguments` at {location} have no effect on the saved plan that nyl applies"
             yield problem, "add `plan` to their `commands`"
@@ -99,17 +99,21 @@ def _checkout_uses(config: TerragruntConfig) -> Iterator[tuple[Location, str]]:
     for name in ("remote_state", "generate"):  # as attributes; the blocks are checked below
         if has_checkout_name(config.setting(name)):
             yield Location(config.path), f"`{name}`"
-    for location, get in config.blocks("remote_state")[-1:]:  # the last block takes precedence
-        kind = get("backend")
-        settings = get("config")
+    for location, attribute in config.blocks("remote_state")[-1:]:  # the last block takes precedence
+        kind = attribute("backend")
+        settings = attribute("config")
         if has_checkout_name(settings) or _state_depends_on_path(kind, elements(settings)):
             yield location, "`remote_state`"
-    for location, get in config.blocks("generate"):
-        backends = generated_backends(get("contents"))
-        has_path = (_state_depends_on_path(kind, settings.items()) for kind, settings in backends)
-        if has_checkout_name(get("contents")) or any(has_path):
+    for location, attribute in config.blocks("generate"):
+        backends = generated_backends(attribute("contents"))
+        depends_on_path_by_backend = (_state_depends_on_path(kind, settings.items()) for kind, settings in backends)
+        if has_checkout_name(attribute("contents")) or any(depends_on_path_by_backend):
             yield location, "the `generate` block"
-    inputs = {key: (location, value) for location, get in config.blocks() for key, value in elements(get("inputs"))}
+    inputs = {
+        key: (location, value)
+        for location, attribute in config.blocks()
+        for key, value in elements(attribute("inputs"))
+    }
     for key, (location, value) in inputs.items():
         if has_checkout_name(value):
             yield Location(location.file), f"input `{key}`" if is_known(key) else "an input"
@@ -136,11 +140,12 @@ def shared_variables(config: TerragruntConfig) -> list[str]:
 
     nyl does not compare their values between the two commands, because a value such as a token can differ each time.
     """
-    blocks = (get for _, get in config.blocks("terraform", "extra_arguments"))
-    shared = (
-        get for get in blocks if (commands := set(strings(get("commands")))) >= {"plan", "apply"} or ANY in commands
-    )
-    return [name for get in shared for name in _variable_names(get("env_vars")) if name.startswith("TF_VAR_")]
+    shared: list[str] = []
+    for _, attribute in config.blocks("terraform", "extra_arguments"):
+        commands = set(strings(attribute("commands")))
+        if commands >= {"plan", "apply"} or ANY in commands:
+            shared += [name for name in _variable_names(attribute("env_vars")) if name.startswith("TF_VAR_")]
+    return shared
 
 
 def _variable_names(variables: Value) -> list[str]:
@@ -174,6 +179,14 @@ def withheld_by_terragrunt(
         problem = f"{variable} selects {selected}, but the unit's kind runs {program}"
         kind = "OpenTofu" if selected == "tofu" else "Terraform"
         yield Withheld(variable, problem, stops=True, alternative=f"declare the unit with `kind: {kind}`")
+    yield from _withheld_settings(config, start, received)
+    for name in ("TG_CONFIG", "TERRAGRUNT_CONFIG"):
+        if start.runner.get(name, "terragrunt.hcl") != "terragrunt.hcl":
+            problem = f"{name} selects another file, but nyl runs terragrunt.hcl"
+            yield Withheld(name, problem, stops=True, alternative="rename the file to terragrunt.hcl")
+
+
+def _withheld_settings(config: TerragruntConfig, start: Start, received: Mapping[str, str]) -> Iterator[Withheld]:
     effects = dict.fromkeys(sorted(config.variables | config.dependency_variables()), "is read by `get_env`")
     effects |= {name: effect for effect, names in _VARIABLES_BY_EFFECT.items() for name in names}
     withheld = [name for name in effects if name in start.runner and name not in received]
@@ -183,10 +196,6 @@ def withheld_by_terragrunt(
             yield Withheld.that(name, "selects the state", stops=True, alternative=SET_VALUE)
         else:
             yield Withheld.that(name, effects[name], stops=True)
-    for name in ("TG_CONFIG", "TERRAGRUNT_CONFIG"):
-        if start.runner.get(name, "terragrunt.hcl") != "terragrunt.hcl":
-            problem = f"{name} selects another file, but nyl runs terragrunt.hcl"
-            yield Withheld(name, problem, stops=True, alternative="rename the file to terragrunt.hcl")
 
 
 class _CheckoutTree(SourceTree):
@@ -214,7 +223,10 @@ class _CheckoutTree(SourceTree):
 
     def resolve(self, path: str) -> ResolvedPath:
         real = os.path.relpath(os.path.realpath(self._root / path), self._root)
-        return ResolvedPath(None if real.split("/")[0] == ".." else "" if real == "." else real, ())
+        is_outside = real.split("/")[0] == ".."
+        if is_outside:
+            return ResolvedPath(None, ())
+        return ResolvedPath("" if real == "." else real, ())
 
     def parse(self, namespace: str, paths: Iterable[str], parser: Callable[[bytes], Any]) -> dict[str, Any]:
         return {path: parser((self._root / path).read_bytes()) for path in paths if self.is_file(path)}
