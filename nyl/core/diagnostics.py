@@ -80,7 +80,8 @@ def merged_environments(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
     for diagnostic in diagnostics:
         key = diagnostic
         if diagnostic.environment:
-            # `related` contains an environment too. Unlike None, "" does not match a diagnostic without an environment.
+            # Ignore `related` too, because it contains the environment's name. The key uses "" instead of None, so that
+            # it stays apart from the key of a diagnostic that has no environment.
             key = replace(diagnostic, environment="", related=None)
         by_environment = groups.setdefault(key, {})
         by_environment.setdefault(diagnostic.environment, diagnostic)

@@ -132,7 +132,7 @@ class SourceReader:
     def _from_unit(self, binding: Binding, source: FromUnit) -> Bound:
         units = self._context.units
         release = str(binding.address)
-        origin = InputSource(source.key)
+        origin = InputSource(source.key)  # UNIT or PROMOTION
         describe = describe_unit_reference if origin is InputSource.UNIT else describe_promotion_reference
         if units is None or units.values is None:
             return Bound(origin, binding.place, detail=describe(source.reference), is_known=False)
@@ -157,6 +157,7 @@ class SourceReader:
         return _select_value(binding, InputSource.PUBLICATION, document, source.pointer, source.path, _PUBLISHED)
 
     def _document(self, provenance_key: str, file: str, read: Callable[[], bytes], kept_as: str | None = None) -> Any:
+        """Parse a file once, and record its digest. `file` and `kept_as` are passed to `read_document`."""
         if provenance_key not in self._documents:
             content = read()
             self.provenance[provenance_key] = hashlib.sha256(content).hexdigest()

@@ -4,7 +4,7 @@ A "tree" is the directory of manifests that nyl has pushed to a branch. It has o
 usually a "catalog": the parent Application that creates and prunes these children (the app-of-apps pattern).
 
 `judge_rollout` compares the tree's Applications with those in the cluster. Previews use `judge_preview`, because an
-ApplicationSet creates their Applications. Both return a "finding" for each problem that they see, such as
+ApplicationSet creates their Applications. Both return a "finding" (an `UnhealthyApplication`) for each problem, such as
 "Application argocd/web is Degraded". `_judge` lists the checks that each Application must pass.
 
 An object that was removed from the tree but is kept on purpose, as with `Prune=false`, does not cause a finding.

@@ -120,8 +120,8 @@ def _with_pod_problems(
     if not worst.arguments:  # No kubectl command shows more about this problem.
         return replace(finding, obstacle=Obstacle(problem, finding.obstacle.fix))
     command = _kubectl_command(worst_object, worst.arguments)
-    # A crash loop is DEGRADED. A crash that may not be a loop is PROGRESSING, which only replaces HEALTHY: `nyl verify`
-    # revokes a passed attestation for a state such as WAITING, but would keep it for PROGRESSING.
+    # A crash that may not be a loop (PROGRESSING) only worsens a HEALTHY finding. If it replaced WAITING, `nyl verify`
+    # would keep a passed attestation that it should revoke, because it ignores PROGRESSING findings.
     state = finding.state
     is_crash_loop = worst.state is State.DEGRADED
     if is_crash_loop or finding.state is State.HEALTHY:
@@ -190,6 +190,7 @@ def _symptom_from_status(document: Mapping[str, Any]) -> str:
         return ""
     status = parsed.status
     for condition in status.conditions:
+        # An autoscaler reports `ScalingActive=False` with the reason `ScalingDisabled` if its target has no replicas.
         if condition.type in _BAD_CONDITIONS.get(condition.status, ()) and condition.reason != "ScalingDisabled":
             return condition.message or condition.reason or f"{condition.type} is {condition.status}"
     if status.phase in ("Pending", "Lost", "Failed"):

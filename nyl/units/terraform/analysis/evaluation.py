@@ -185,7 +185,7 @@ class Scope:
         match constraint:
             case ["call", ["optional", _], inner_type, *default]:  # optional(string, "default")
                 if value is None and default:
-                    value = self.evaluate(default[0], Frame(files=("",)))
+                    value = self.evaluate(default[0], Frame(files=("",)))  # no file name is available here
                 return self._convert(inner_type, value)
             case ["literal", str(source)] if "(" in source:  # JSON syntax has the constraint in a string
                 return ANY
@@ -248,8 +248,9 @@ class Scope:
             results = [self.evaluate(operand, replace(frame, ignores_errors=True)) for operand in operands]
             return either(results) if name == "try" else ANY
         arguments = [self.evaluate(operand, frame) for operand in operands]
+        # `file(path)` alone evaluates to ANY. For `jsondecode(file(path))`, the file's data is the result.
         match name, operands:
-            case "jsondecode" | "yamldecode", [["call", ["file", _], path]]:  # jsondecode(file(path))
+            case "jsondecode" | "yamldecode", [["call", ["file", _], path]]:
                 return apply(self._reads.decode, self.evaluate(path, frame))
         if name.startswith("file") or name == "templatefile":
             return either(self._read(name, arguments, Location(frame.files[-1], line), frame))

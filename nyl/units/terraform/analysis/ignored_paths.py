@@ -42,9 +42,10 @@ def ignored_paths(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, wo
 
 
 def _read_by_functions(blocks: Sequence[tuple[Scope, HclBlock]], reads: FileReads, worktree: Path) -> set[str]:
+    # Evaluating a call such as `file(...)` makes the scope record its path in `reads`. The values are not needed.
     for scope, block in blocks:
         if _calls_file_function(block):
-            list(block_arguments(scope, block, Frame((block.location.file,))))  # `reads` records the paths
+            list(block_arguments(scope, block, Frame((block.location.file,))))
     # The module works without an optional file, as in `try(file(...), "")`, so that file counts only if it exists.
     existing_optional = {path for path in reads.optional if (worktree / path).is_file()}
     return (reads.needed - reads.optional) | existing_optional

@@ -1,11 +1,13 @@
 """Check that nyl would deploy a Terragrunt unit in the same way as a manual `terragrunt apply`.
 
 nyl applies a saved plan in a temporary checkout, and passes only the environment variables that the unit lists.
-`spec_problems` and `config_problems` report the settings that would then behave differently. `withheld_by_terragrunt`
-reports the relevant *withheld* variables: those that the runner has, but the unit does not receive.
+`spec_problems` and `config_problems` report the settings that would then behave differently, such as a state key that
+contains the checkout's path. `withheld_by_terragrunt` reports the relevant *withheld* variables: those that the runner
+has, but the unit does not receive.
 
 `read_config` evaluates the configuration without Terragrunt. In its values, `ANY` is unknown text, `CLONE` is the
-checkout's absolute path, and `CHECKOUT_NAME` is text that is derived from that path.
+checkout's absolute path, and `CHECKOUT_NAME` is text that is derived from that path. A value can have several
+alternatives, which `options` lists. `config.blocks` returns each block's location and a function, `attribute(name)`.
 """
 
 import os
@@ -79,7 +81,7 @@ def _extra_argument_problems(config: TerragruntConfig) -> Iterator[tuple[str, st
         names = _variable_names(attribute("env_vars"))
         has_files = attribute("required_var_files") or attribute("optional_var_files")
         has_variables = has_files or any(name.startswith("TF_VAR_") for name in names)
-        has_plan_options = cli_options.keys() & STOPPING  # such as -target or -var
+        has_plan_options = cli_options.keys() & STOPPING  # those that change a plan, such as -target or -var
         if is_apply_only(commands) and (has_variables or has_plan_options):
             problem = f"the `extra_arguments` at {location} have no effect on the saved plan that nyl applies"
             yield problem, "add `plan` to their `commands`"
@@ -173,7 +175,10 @@ def _program_at(path: str) -> str | None:
 def withheld_by_terragrunt(
     config: TerragruntConfig, program: str, start: Start, received: Mapping[str, str]
 ) -> Iterator[Withheld]:
-    """Yield the variables with which Terragrunt would use another configuration, state, module or tool than nyl."""
+    """Yield the variables with which Terragrunt would use another configuration, state, module or tool than nyl.
+
+    `start.runner` has the runner's variables, and `received` those that nyl passes to Terragrunt.
+    """
     variable, selected = program_in_variables({**start.runner, **received}) or ("", program)
     if selected != program:
         problem = f"{variable} selects {selected}, but the unit's kind runs {program}"
