@@ -181,20 +181,23 @@ class TreeListing(Mapping[str, TreeEntry]):
         if self._prefix:  # The records have only the ends of the paths.
             yield from (path for path, _ in self.starting_with(prefix))
             return
-        first = self._first_position(prefix)
+        first_position = self._first_position(prefix)
         wanted = prefix.encode(errors="surrogateescape")
-        # The key is False for the records that have the prefix, and True for all that follow them.
-        after_last = bisect_left(self._offsets, True, first, key=lambda at: not self._name(at).startswith(wanted))
-        if first == after_last:
+
+        def lacks_prefix(offset: int) -> bool:
+            return not self._name(offset).startswith(wanted)
+
+        end_position = bisect_left(self._offsets, True, first_position, key=lacks_prefix)
+        if first_position == end_position:
             return
-        offset = self._offsets[first]
-        end = self._listing.index(b"\0", self._offsets[after_last - 1])
+        offset = self._offsets[first_position]
+        end_offset = self._listing.index(b"\0", self._offsets[end_position - 1])
         # A path need not contain the slash of `**/`, which also matches zero directories, or any trailing spaces.
         parts = {literal.lstrip("/").rstrip().encode(errors="surrogateescape") for literal in literals} - {b""}
         if not parts:
             parts = {b"\t"}  # Every record has a tab, so all are candidates.
-        rarest = min(parts, key=lambda part: self._listing.count(part, offset, end))
-        while (hit := self._listing.find(rarest, offset, end)) >= 0:
+        rarest = min(parts, key=lambda part: self._listing.count(part, offset, end_offset))
+        while (hit := self._listing.find(rarest, offset, end_offset)) >= 0:
             yield self._path(self._record_around(hit))
             offset = self._listing.index(b"\0", hit) + 1
 

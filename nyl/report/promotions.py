@@ -22,7 +22,7 @@ from nyl.report.shipments import shipments_text
 from nyl.report.tables import table
 from nyl.report.terminal import clipped, colored, one_line, terminal_width, wrapped
 
-_HANGING = " " * len("  Promotable: ")
+_VALUE_INDENT = " " * len("  Promotable: ")
 Record = Mapping[str, Any]
 """A PromotionRecord, the JSON document in nyl's state that describes one promotion."""
 
@@ -77,7 +77,7 @@ def promotion_facts(section: EnvironmentReport) -> dict[str, str]:
     record = section.details["record"]
     evidence = record["evidence"]
     requested = record["requested"]
-    facts = {
+    fields = {
         "from": record["from"]["environment"],
         "to": section.environment,
         "version": record["from"]["desiredCommit"],
@@ -91,7 +91,7 @@ def promotion_facts(section: EnvironmentReport) -> dict[str, str]:
         ),
         "skipped": section.details.get("skipped"),
     }
-    return {name: value for name, value in facts.items() if value}
+    return {name: value for name, value in fields.items() if value}
 
 
 def promotion_diff(section: EnvironmentReport) -> Iterator[str]:
@@ -101,9 +101,9 @@ def promotion_diff(section: EnvironmentReport) -> Iterator[str]:
 
 def _diff_entries(section: EnvironmentReport) -> Iterator[tuple[str, str, str]]:
     """Yield the sign, name and value of each diff line, such as `("+", "values.replicas", "3")`."""
-    old = _contents(section.details.get("previous"))
-    new = _contents(section.details["record"])
-    for name in new | old:
+    old = _commit_and_values(section.details.get("previous"))
+    new = _commit_and_values(section.details["record"])
+    for name in dict.fromkeys((*new, *old)):
         if old.get(name) == new.get(name):
             yield " ", name, new[name]
             continue
@@ -113,7 +113,7 @@ def _diff_entries(section: EnvironmentReport) -> Iterator[tuple[str, str, str]]:
             yield "+", name, new[name]
 
 
-def _contents(record: Record | None) -> dict[str, str]:
+def _commit_and_values(record: Record | None) -> dict[str, str]:
     if record is None:
         return {}
     return {"sourceCommit": record["sourceCommit"]} | {
@@ -128,8 +128,8 @@ def evidence_table(record: Record, facts: Facts | None = None) -> Table:
     rows = []
     for entry in record["evidence"]["attestations"]:
         reason = ignored.get((entry["scope"], entry["name"])) if entry["result"] == "fail" else None
-        stage = f" in {entry['environment']}" if "environment" in entry else ""
-        status = entry["result"] + stage + (f", ignored: {reason}" if reason else "")
+        earlier_stage = f" in {entry['environment']}" if "environment" in entry else ""
+        status = entry["result"] + earlier_stage + (f", ignored: {reason}" if reason else "")
         rows.append((f"{entry['scope']}/{entry['name']}", time_text(Instant.parse(entry["at"]), facts), status))
     return Table(("Attestation", "Recorded", "Status"), rows)
 
@@ -168,8 +168,8 @@ def _terminal_records_text(records: Sequence[Record], facts: Facts) -> str:
         )
         for record in records
     ]
-    notes = [commit_text(record["sourceCommit"], facts) for record in records]
-    return table(("ENVIRONMENT", "PATH", "PROMOTION", "BY"), rows, notes)
+    commits = [commit_text(record["sourceCommit"], facts) for record in records]
+    return table(("ENVIRONMENT", "PATH", "PROMOTION", "BY"), rows, commits)
 
 
 def _deployment_note(rollback: bool, applied: bool, problem: str | None) -> str:
@@ -188,29 +188,30 @@ def promotion_lines(status: PromotionStatus, facts: Facts | None) -> Iterator[st
         yield clipped(f"  Promoted:   {commit_text(record.source_commit, facts)}")
         when = " by ".join(filter(None, (time_text(Instant.parse(record.at), facts), _people(record.by))))
         notes = _deployment_note(record.rollback, record.applied, record.problem)
-        yield from wrapped(f"{when}, promotion {record.sequence} {notes}", _HANGING, _HANGING)
+        yield from wrapped(f"{when}, promotion {record.sequence} {notes}", _VALUE_INDENT, _VALUE_INDENT)
     else:
         yield "  Promoted:   never"
     if status.ready:
         yield clipped(f"  Promotable: {commit_text(status.ready.source_commit, facts)}")
     if status.waiting:
         yield clipped(f"  Waiting:    {commit_text(status.waiting.source_commit, facts)}")
-        yield from wrapped(enumerated(status.waiting.waits_for, 5), _HANGING, _HANGING)
-    for sentence in filter(None, (status.detail, *status.warnings, status.command and f"Run {status.command}.")):
+        yield from wrapped(enumerated(status.waiting.waits_for, 5), _VALUE_INDENT, _VALUE_INDENT)
+    next_step = f"Run {status.command}." if status.command else ""
+    for sentence in filter(None, (status.detail, *status.warnings, next_step)):
         yield from wrapped(sentence, "  ", "    ")
 
 
 def status_table(sections: Iterable[EnvironmentReport]) -> Table:
     """List the promotion paths that lead to these environments, each with its last promotion and next steps."""
     rows = [
-        (status.path, _promoted(status), "; ".join(_next_steps(status)))
+        (status.path, _last_promotion(status), "; ".join(_next_steps(status)))
         for section in sections
         for status in section.promotions
     ]
     return Table(("Path", "Promotion", "Detail"), rows)
 
 
-def _promoted(status: PromotionStatus) -> str:
+def _last_promotion(status: PromotionStatus) -> str:
     record = status.record
     if record is None:
         return "none"

@@ -53,10 +53,10 @@ _UINT32 = 0xFFFFFFFF
 _GITLINK = 0o160000
 
 _NAMESPACES = ("refs/heads/", "refs/tags/", "refs/remotes/")
-_FETCHED = "refs/nyl-fetched/"
-_FETCHED_TAG = re.compile(rf"{_FETCHED}[^/]+/(refs/tags/.+)")
+_FETCHED_NAMESPACE = "refs/nyl-fetched/"
+_FETCHED_TAG = re.compile(rf"{_FETCHED_NAMESPACE}[^/]+/(refs/tags/.+)")
 """A tag that nyl fetched into its private namespace, such as `refs/nyl-fetched/<digest>/refs/tags/v1`."""
-_SYMBOLIC = "ref: "
+_SYMBOLIC_PREFIX = "ref: "
 _CONFIG = (
     "[core]\n\tbare = false\n\tautocrlf = false\n\tfsmonitor = false\n[gc]\n\tauto = 0\n[submodule]\n\tactive = .\n"
 )
@@ -137,7 +137,8 @@ def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -
     _collect(str(root), "", stamps, skipped)
     has_whole_seconds = all(stamp.changed % _SECOND_NS == 0 for stamp in stamps.values())
     tick = _COARSE_TICK_NS if has_whole_seconds else TICK_NS
-    fresh = {path: digest(root / path) for path, stamp in stamps.items() if stamp.changed >= now_ns - tick}
+    last_tick_start = now_ns - tick
+    fresh = {path: digest(root / path) for path, stamp in stamps.items() if stamp.changed >= last_tick_start}
     return Scan(stamps, fresh)
 
 
@@ -198,10 +199,10 @@ def ref_snapshot(repository: Repository, commit: str) -> dict[str, str]:
     all_refs = _read_refs(repository)
     fetched_tags = {match[1]: value for ref, value in all_refs.items() if (match := _FETCHED_TAG.fullmatch(ref))}
     refs = fetched_tags | {ref: value for ref, value in all_refs.items() if ref.startswith(_NAMESPACES)}
-    symbolic = {ref: value for ref, value in refs.items() if value.startswith(_SYMBOLIC)}
+    symbolic = {ref: value for ref, value in refs.items() if value.startswith(_SYMBOLIC_PREFIX)}
     head = _read(repository.git_dir / "HEAD")
     files = {
-        "HEAD": head if refs.get(head.removeprefix(_SYMBOLIC)) == commit else commit,
+        "HEAD": head if refs.get(head.removeprefix(_SYMBOLIC_PREFIX)) == commit else commit,
         "packed-refs": "\n".join(f"{oid} {ref}" for ref, oid in sorted(refs.items()) if ref not in symbolic),
         "shallow": _read(repository.common_dir / "shallow"),
         **symbolic,
@@ -224,7 +225,8 @@ class GitDirectory:
 
     def restore(self) -> bool:
         """Write the directory unless it is unchanged since the last call. Return True if written. Raises OSError."""
-        if self._path.is_dir() and not self._path.is_symlink() and self._scan() == self._written:
+        is_directory = self._path.is_dir() and not self._path.is_symlink()
+        if is_directory and scan(self._path) == self._written:
             return False
         if os.path.lexists(self._path):
             remove(self._path)
@@ -237,7 +239,7 @@ class GitDirectory:
             file.write_bytes(text.encode(errors="surrogateescape"))
             os.utime(file, (1, 1))  # Any later write changes the timestamp, even within one clock tick.
         shutil.copy2(self._index, self._path / "index")
-        self._written = self._scan()
+        self._written = scan(self._path)
         return True
 
     def _include_filters(self) -> str:
@@ -251,9 +253,6 @@ class GitDirectory:
         file = self._index.absolute().with_name("filters")
         file.write_bytes(os.fsencode("".join(_setting(*setting) for setting in self._clone.filter_settings)))
         return f'[include]\n\tpath = "{_escaped(str(file))}"\n'
-
-    def _scan(self) -> Scan:
-        return scan(self._path)
 
 
 def remove(path: Path) -> None:
@@ -319,7 +318,7 @@ def _open_directory(folder: str) -> "os._ScandirIterator[str]":
 def _read_refs(repository: Repository) -> dict[str, str]:
     """Return each ref's value: an object ID, or `ref: <target>` for a symbolic ref."""
     common = repository.common_dir
-    namespaces = (*_NAMESPACES, _FETCHED)
+    namespaces = (*_NAMESPACES, _FETCHED_NAMESPACE)
     if (common / "reftable").is_dir():
         return list_refs(repository, *namespaces)
     # Loose refs are read first, so that a concurrent `git pack-refs` cannot hide one.

@@ -57,7 +57,7 @@ def group_releases(
         for file in source_files(group.source, documents):
             release = GroupRelease(group, documents[file])
             try:
-                _check(release, releases, owners)
+                _check_and_claim_file(release, releases, owners)
             except NylError as error:
                 problems.add(error)
                 continue
@@ -107,7 +107,7 @@ def empty_groups(
             on_missing(NylError(Code.DECLARATION_UNREADABLE, message, fix, location=group.location))
 
 
-def _check(
+def _check_and_claim_file(
     release: GroupRelease, releases: Mapping[ReleaseAddress, GroupRelease], owners: dict[tuple[str, str], GroupRelease]
 ) -> None:
     location = release.document.location

@@ -90,20 +90,22 @@ class Kustomize(Program):
             return zlib.decompress(cached)
         try:
             with tempfile.TemporaryDirectory(dir=self._scratch) as temporary:
-                root = Path(temporary).resolve() / "files"
+                working_directory = Path(temporary).resolve()
+                root = working_directory / "files"
                 content.write(root)
                 arguments = ["build", str(root / directory)]
                 if charts is None:
                     result = self.offline(arguments)
                 else:
-                    run = partial(self.offline, [*arguments, *HELM_OPTIONS], root.parent)
-                    result = charts.build(run, root.parent, root)
+                    run_kustomize = partial(self.offline, [*arguments, *HELM_OPTIONS], working_directory)
+                    result = charts.build(run_kustomize, working_directory, root)
         except OSError as error:
             message = f"Cannot write the input for kustomize to a temporary directory: {error.strerror}."
             raise NylError(Code.FILE_INACCESSIBLE, message, "free up space in TMPDIR") from None
         if result.failure:
             raise ValueError(result.failure.replace(f"{root}/", "").removeprefix("Error: "))
-        if charts is None or not charts.renders:
+        has_rendered_charts = charts is not None and bool(charts.renders)
+        if not has_rendered_charts:
             self._outputs.put(key, zlib.compress(result.stdout, 1))
         return result.stdout
 
@@ -140,22 +142,23 @@ class KustomizeInput:
 
     def _add_repository(self, url: str) -> str:
         reference = git_reference(url)
+        repository_url, directory = reference.base, reference.name
         key = f"{KUSTOMIZATION}{reference}"
         title = f"the kustomization {reference}"
         root = _local_name(key)
         if key in self.artifacts:
-            return posixpath.join(root, reference.name)
+            return posixpath.join(root, directory)
 
         def fetch() -> bytes:
-            tree = self.git.tree(reference.base, pinned_commit(self.git, reference, title), title)
-            return packed(ChartContent(_collect_remote(tree, reference.name)))
+            tree = self.git.tree(repository_url, pinned_commit(self.git, reference, title), title)
+            return packed(ChartContent(_collect_remote(tree, directory)))
 
         try:
             content = unpacked(self._download(key, fetch))
         except ValueError as error:
             fix = "copy the directory into the repository"
             raise NylError(Code.KUSTOMIZE_FAILED, f"{title} cannot be unpacked: {error}.", fix) from None
-        return self._add_files(content.files, root, reference.name)
+        return self._add_files(content.files, root, directory)
 
     def _add_files(self, files: Mapping[str, bytes], root: str, directory: str) -> str:
         """Add files under `root`, replacing the URLs in kustomizations with local paths. Return `root/directory`."""
@@ -295,7 +298,8 @@ def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize
     keys = [json.dumps(value, sort_keys=True) for value in values]
     distinct = dict(zip(keys, values, strict=True))
     if isinstance(patch, dict):
-        patch = _named({"apiVersion": values[0]["apiVersion"], "kind": values[0]["kind"], **patch}, 0)
+        default_type = {"apiVersion": values[0]["apiVersion"], "kind": values[0]["kind"]}
+        patch = _with_name({**default_type, **patch}, 0)
     kustomization = {
         "resources": ["objects.yaml"],
         "patches": [{"target": {"name": ".*"}, "path": "patch.yaml"}],
@@ -304,7 +308,7 @@ def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize
     files = {
         "kustomization.yaml": write(kustomization),
         "patch.yaml": write(patch) if isinstance(patch, dict) else json.dumps(patch, ensure_ascii=False),
-        "objects.yaml": "---\n".join(write(_named(value, index)) for index, value in enumerate(distinct.values())),
+        "objects.yaml": "---\n".join(write(_with_name(value, index)) for index, value in enumerate(distinct.values())),
     }
     output = kustomize.build({name: text.encode() for name, text in files.items()}, "")
     results = [item.value for item in read_manifests(output.decode(), "the patched objects")]
@@ -317,7 +321,7 @@ def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize
     return [patched[key] for key in keys]
 
 
-def _named(value: Mapping[str, Any], index: int) -> dict[str, Any]:
+def _with_name(value: Mapping[str, Any], index: int) -> dict[str, Any]:
     metadata = value.get("metadata", {})
     if not isinstance(metadata, dict):
         raise ValueError("`metadata` must be a mapping")

@@ -413,7 +413,7 @@ def _build_resources(
     return environments, groups, repositories
 
 
-def _units(records: Mapping[str, FileRecord], identities: Mapping[str, str]) -> Iterator[UnitDocument]:
+def _units(records: Mapping[str, FileRecord], content_hashes: Mapping[str, str]) -> Iterator[UnitDocument]:
     for file, record in records.items():
         for unit in record.units:
             yield UnitDocument(
@@ -422,7 +422,7 @@ def _units(records: Mapping[str, FileRecord], identities: Mapping[str, str]) -> 
                 name=unit.name,
                 labels=unit.labels,
                 location=Location(file, unit.line),
-                blob=identities[file],
+                blob=content_hashes[file],
                 index=unit.index,
                 spec_line=unit.spec_line,
                 spec_digest=unit.spec_digest,

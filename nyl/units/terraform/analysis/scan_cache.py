@@ -28,6 +28,7 @@ from nyl.units.terraform.analysis.values import Value
 _T = TypeVar("_T")
 _Query: TypeAlias = tuple[str, str]
 """The name of a query, and the path or variable that it is about."""
+_VariableSet: TypeAlias = list[list[str]]
 
 _NAMESPACE = "terraform-inputs/10"
 _MAX_VARIABLE_SETS = 16
@@ -150,43 +151,48 @@ class _ScanCache:
     def __init__(self, tree: SourceTree) -> None:
         self._tree = tree
         self._table = tree.table(_NAMESPACE)
-        self._variable_sets: dict[str, list[list[list[str]]]] = {}
+        self._variable_sets: dict[str, list[_VariableSet]] = {}
         self._results: dict[str, DiscoveredInputs | None] = {}
         self._answers: dict[_Query, str] = {}
 
-    def find(self, key: str, variables: RecordingVariables) -> DiscoveredInputs | None:
-        if key not in self._variable_sets:
-            self._variable_sets[key] = self._read(key) or []
-        for queries in self._variable_sets[key]:
-            name = key + variables.digest(queries)
-            if name not in self._results:
-                self._results[name] = self._read_valid_result(name)
-            if self._results[name] is not None:
-                return self._results[name]
+    def find(self, request_key: str, variables: RecordingVariables) -> DiscoveredInputs | None:
+        if request_key not in self._variable_sets:
+            self._variable_sets[request_key] = self._read(request_key) or []
+        for variable_set in self._variable_sets[request_key]:
+            result_key = request_key + variables.digest(variable_set)
+            if result_key not in self._results:
+                self._results[result_key] = self._read_valid_result(result_key)
+            if self._results[result_key] is not None:
+                return self._results[result_key]
         return None
 
-    def add(self, key: str, variables: RecordingVariables, queries: set[_Query], result: DiscoveredInputs) -> None:
+    def add(
+        self, request_key: str, variables: RecordingVariables, tree_queries: set[_Query], result: DiscoveredInputs
+    ) -> None:
         """Store a scan's result with its tree `queries`. Call `find` for the same key first."""
-        variable_queries = sorted(map(list, variables.queries))
-        name = key + variables.digest(variable_queries)
-        older_sets = [each for each in self._variable_sets[key] if each != variable_queries]
-        self._variable_sets[key] = [variable_queries, *older_sets][:_MAX_VARIABLE_SETS]
-        self._results[name] = result
-        if variables.is_private or _reads_private_files(self._tree, queries):
+        variable_set = sorted(map(list, variables.queries))
+        result_key = request_key + variables.digest(variable_set)
+        older_sets = [each for each in self._variable_sets[request_key] if each != variable_set]
+        self._variable_sets[request_key] = [variable_set, *older_sets][:_MAX_VARIABLE_SETS]
+        self._results[result_key] = result
+        if variables.is_private or _reads_private_files(self._tree, tree_queries):
             return
-        ordered = sorted(queries)
-        rows = {key: self._variable_sets[key], name: [ordered, self.digest(ordered), _encode(result)]}
-        self._table.put_many({name: zlib.compress(json.dumps(row).encode(), 1) for name, row in rows.items()})
+        ordered = sorted(tree_queries)
+        rows = {
+            request_key: self._variable_sets[request_key],
+            result_key: [ordered, self.digest(ordered), _encode(result)],
+        }
+        self._table.put_many({key: zlib.compress(json.dumps(row).encode(), 1) for key, row in rows.items()})
 
-    def _read_valid_result(self, name: str) -> DiscoveredInputs | None:
-        row = self._read(name)
+    def _read_valid_result(self, result_key: str) -> DiscoveredInputs | None:
+        row = self._read(result_key)
         if not row:
             return None
         tree_queries, digest, result = row
         return _decode(*result) if self.digest(tree_queries) == digest else None
 
-    def _read(self, name: str) -> Any:
-        data = self._table.get(name)
+    def _read(self, key: str) -> Any:
+        data = self._table.get(key)
         return None if data is None else json.loads(zlib.decompress(data))
 
     def digest(self, queries: Iterable[Sequence[str]]) -> str:
@@ -207,29 +213,29 @@ def cached_scan(
 ) -> DiscoveredInputs:
     """Return the result of `scan`, which is called only if no earlier result is valid."""
     cache = tree.remember(_NAMESPACE, _ScanCache)
-    key = _digest([__version__, request])
-    result = cache.find(key, variables)
+    request_key = _digest([__version__, request])
+    result = cache.find(request_key, variables)
     if result is None:
         recording = _RecordingTree(tree)
         result = scan(recording, request, variables)
-        cache.add(key, variables, recording.queries, result)
+        cache.add(request_key, variables, recording.queries, result)
     return result
 
 
 def cached_by_reads(tree: SourceTree, namespace: str, key: object, compute: Callable[[SourceTree], Any]) -> Any:
     """Return the JSON data from `compute(tree)`. It is reused while `key` and the files that it read are equal."""
-    answers = tree.remember(_NAMESPACE, _ScanCache)
+    digest_answers = tree.remember(_NAMESPACE, _ScanCache).digest
     table = tree.table(namespace)
-    name = _digest([__version__, key])
-    if (data := table.get(name)) is not None:
+    result_key = _digest([__version__, key])
+    if (data := table.get(result_key)) is not None:
         queries, digest, result = json.loads(zlib.decompress(data))
-        if answers.digest(queries) == digest:
+        if digest_answers(queries) == digest:
             return result
     recording = _RecordingTree(tree)
     result = compute(recording)
     queries = sorted(recording.queries)
     if not _reads_private_files(tree, queries):
-        table.put(name, zlib.compress(json.dumps([queries, answers.digest(queries), result]).encode(), 1))
+        table.put(result_key, zlib.compress(json.dumps([queries, digest_answers(queries), result]).encode(), 1))
     return result
 
 
