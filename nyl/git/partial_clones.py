@@ -1,6 +1,8 @@
 """Bring objects into repositories that lack them: partial clones and temporary bare repositories.
 
 A partial clone's missing objects are fetched in one batch, because Git would send one request per object.
+`fetch_promised` takes object IDs. `fetch_trees` finds the IDs for several whole commits, and `fetch_files` for one
+commit or some of its paths. `hand_over` copies a commit between two local repositories.
 """
 
 import os
@@ -46,7 +48,7 @@ def fetch_promised(repository: Repository, oids: Iterable[str]) -> None:
 
 
 def hand_over(commit: str, giver: Repository, taker: Repository) -> None:
-    """Copy a parentless commit, such as a snapshot, from `giver` to `taker`.
+    """Copy a parentless commit, such as a snapshot of the working tree, from `giver` to `taker`.
 
     The pack is written directly, so the source's owner and configuration do not matter. Raises NYL-WORKTREE-REFUSED if
     the object formats differ, or NYL-GIT-FAILED.

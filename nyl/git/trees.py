@@ -187,6 +187,7 @@ class TreeListing(Mapping[str, TreeEntry]):
         def lacks_prefix(offset: int) -> bool:
             return not self._name(offset).startswith(wanted)
 
+        # The paths are sorted, so a binary search finds the first one that lacks the prefix.
         end_position = bisect_left(self._offsets, True, first_position, key=lacks_prefix)
         if first_position == end_position:
             return

@@ -4,8 +4,12 @@
 * `nyl get promotions` prints `records_text`.
 * `nyl status` prints `promotion_lines` on a terminal, and `status_table` elsewhere.
 
-A `Facts` has the current time and the commits' subjects, with which a terminal shows "3 hours ago" and
-"8400718a Resize the disk". It is None for piped output, which keeps timestamps and commit IDs.
+A `section` is one environment's part of a report. For `nyl promote`, its `details` have the new `record`, the
+`previous` one, and `skipped`, which describes a newer version that did not qualify.
+
+The parameter `facts` has the current time and the commits' subjects, with which a terminal shows "3 hours ago" and
+"8400718a Resize the disk". It is None for piped output, which keeps timestamps and commit IDs. It is unrelated to
+`promotion_facts`, which returns the fields at the top of the report.
 """
 
 import json
@@ -24,7 +28,16 @@ from nyl.report.terminal import clipped, colored, one_line, terminal_width, wrap
 
 _VALUE_INDENT = " " * len("  Promotable: ")
 Record = Mapping[str, Any]
-"""A PromotionRecord, the JSON document in nyl's state that describes one promotion."""
+"""A PromotionRecord, the document in nyl's state that describes one promotion. Its main keys are:
+
+    path: dev-to-prod
+    sequence: 3                                       # the number of the promotion
+    from: {environment: dev, desiredCommit: 5c1e…}    # `desiredCommit` identifies the promoted version
+    sourceCommit: 8400…
+    values: {replicas: {value: 3}}
+    evidence: {level: attested, attestations: [{scope: web, name: smoke, result: pass, at: …}]}
+    requested: {by: […], reason: …}
+"""
 
 
 class Table(NamedTuple):
@@ -123,7 +136,7 @@ def _commit_and_values(record: Record | None) -> dict[str, str]:
 
 
 def evidence_table(record: Record, facts: Facts | None = None) -> Table:
-    """List a record's attestations, with the reason for each ignored failure."""
+    """List a record's attestations, with the reason for each ignored failure. A `scope` is a unit or `environment`."""
     ignored = {(entry["scope"], entry["name"]): entry["reason"] for entry in record["ignoredAttestations"]}
     rows = []
     for entry in record["evidence"]["attestations"]:

@@ -129,7 +129,7 @@ class WorkerPool:
             while len(results) < len(jobs):
                 self._current_job, finished_task = self._next_job(unstarted, results.keys())
                 try:
-                    if self._current_job not in results:
+                    if self._current_job not in results:  # Ignore a task that ends after its job has returned.
                         jobs[self._current_job].send(finished_task)
                 except StopIteration as end:
                     results[self._current_job] = end.value

@@ -6,7 +6,8 @@ be reset before the next unit runs in it. This module has the tools for that res
 * For the files, `index_stamps` returns their metadata as Git checked them out, and `scan` returns their metadata now.
   The caller deletes the paths that differ with `remove`, has Git restore them, and then calls `next_file_time`.
 * For `.git`, `ref_snapshot` reads the refs of the real repository for a `Clone`. `GitDirectory` writes that `Clone` as
-  a `.git` directory, so that a script's Git commands work as they do in a clone.
+  a `.git` directory, so that a script's Git commands work as they do in a clone. `metadata_outside` moves that
+  directory out of the checkout while a program hashes the files.
 """
 
 import hashlib
@@ -98,14 +99,17 @@ class Stamp(NamedTuple):
 
 
 class Scan(Struct, frozen=True):
-    """The contents of a directory tree, by relative path."""
+    """The stamps of a directory tree, by relative path.
+
+    `fresh` and `packed` remain for compatibility with earlier releases. The reset of a checkout uses only `stamps`.
+    """
 
     stamps: dict[str, Stamp]
     fresh: dict[str, bytes]
     """The digests of the files that were written within the last tick. Another write might not alter their stamps."""
 
     def packed(self) -> bytes:
-        """Compress the scan from hundreds of bytes per path to a few."""
+        """Return the scan as compressed JSON."""
         fresh = {path: value.hex() for path, value in self.fresh.items()}
         return zlib.compress(json.dumps([self.stamps, fresh], separators=(",", ":")).encode(), level=1)
 
@@ -131,7 +135,8 @@ class Clone(Struct, frozen=True):
 def scan(root: Path, now_ns: int = sys.maxsize, skipped: Collection[str] = ()) -> Scan:
     """Return the stamp of every path under `root`, except for the `skipped` relative paths.
 
-    `Scan.fresh` is empty unless `now_ns` is the current time, as `file_time` returns it.
+    To also hash the recently written files for `Scan.fresh`, pass the result of `file_time` as `now_ns`. The default is
+    so far in the future that no file counts as recent.
     """
     stamps: dict[str, Stamp] = {}
     _collect(str(root), "", stamps, skipped)
@@ -231,6 +236,7 @@ class GitDirectory:
         if os.path.lexists(self._path):
             remove(self._path)
         repository = self._clone.repository
+        # Create an empty bare repository that borrows the objects. `_config` then makes it non-bare.
         lay_bare(self._path, repository.object_format, repository.common_dir / "objects")
         config = (self._path / "config").read_text() + _config(self._clone) + self._include_filters()
         for name, text in {**self._clone.files, "config": config}.items():

@@ -110,6 +110,7 @@ def empty_groups(
 def _check_and_claim_file(
     release: GroupRelease, releases: Mapping[ReleaseAddress, GroupRelease], owners: dict[tuple[str, str], GroupRelease]
 ) -> None:
+    """Raise the errors of `group_releases`, and record the Release in `owners` under `(repository URL, file)`."""
     location = release.document.location
     group = release.group
     duplicate = releases.get(release.address)

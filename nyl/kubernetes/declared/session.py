@@ -4,7 +4,8 @@ A command such as `nyl render-tree` creates a `RenderSession`, passes it to the 
 
 In this module, an *artifact* is a remote input: a chart, a remote manifest, or a file at a pinned commit of another
 repository. A project can *vendor* its artifacts, which means committing copies of them. `vendor.mode` in nyl.toml
-determines whether rendering ignores those copies, prefers them or requires them.
+determines whether rendering ignores those copies, prefers them or requires them. The session's `artifacts` and
+`git_trees` obey that setting. They are built from `vendored`, `git_files` and the download cache.
 """
 
 import posixpath

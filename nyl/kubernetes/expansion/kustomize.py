@@ -80,9 +80,10 @@ class Kustomize(Program):
         self._outputs = CacheTable[bytes](cache, "kustomize-output", 1, bytes)
 
     def build(self, files: Mapping[str, bytes], directory: str, charts: KustomizeCharts | None = None) -> bytes:
-        """Build one directory of `files`. `charts` pulls and renders its Helm charts, and may raise NylError.
+        """Return the YAML that `kustomize build` prints for one directory of `files`.
 
-        Raises ValueError with the reason if the build fails.
+        If the kustomization has Helm charts, `charts.build` pulls and renders them, and reruns Kustomize after each
+        step. Raises ValueError with the reason if the build fails, and NylError if a chart fails.
         """
         content = ChartContent(files)
         key = digest_of([self.identity, content.digest, directory])
@@ -112,7 +113,7 @@ class Kustomize(Program):
 
 @dataclass
 class KustomizeInput:
-    """The files of one build, and their origins. `sources`, `folders` and `links` record a `TreeReader`'s reads."""
+    """The files of one build, and a record of what was read, with which a cached render is checked for changes."""
 
     store: Artifacts
     """Keeps downloads, in the cache or vendored in the repository."""
@@ -121,12 +122,15 @@ class KustomizeInput:
     files: dict[str, bytes] = field(default_factory=dict)
     """The project's files are under `repository/`, and those of each remote repository under `remote-<hash>/`."""
     sources: dict[str, str] = field(default_factory=dict)
+    """The hex SHA-256 of each file that was read from the project's repository, by path."""
     folders: set[str] = field(default_factory=set)
+    """The directories that were listed there, including missing ones."""
     artifacts: dict[str, str] = field(default_factory=dict)
     """The hex SHA-256 of each download, by its key in `store`."""
     unpinned_urls: set[str] = field(default_factory=set)
     """The URLs of remote files, whose content can change because no digest pins it."""
     links: dict[str, str] = field(default_factory=dict)
+    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
     charts: list[DeclaredChart] = field(default_factory=list)
     """The charts of the repository's own kustomizations, without those of remote bases."""
 
@@ -141,6 +145,7 @@ class KustomizeInput:
         return self._add_files(files, "repository", directory)
 
     def _add_repository(self, url: str) -> str:
+        """Download the kustomization at a Git URL unless it was already added, and return its directory in `files`."""
         reference = git_reference(url)
         repository_url, directory = reference.base, reference.name
         key = f"{KUSTOMIZATION}{reference}"
@@ -196,7 +201,10 @@ class KustomizeInput:
 
 
 def git_reference(url: str) -> ChartReference:
-    """Parse a Kustomize Git URL such as `https://host/org/repo//directory?ref=v1`. It must have a ref."""
+    """Parse a Kustomize Git URL such as `https://host/org/repo//directory?ref=v1`. It must have a ref.
+
+    As for a chart in Git, the result's `base` is the repository, `name` the directory and `version` the ref.
+    """
     address, _, query = url.removeprefix("git::").partition("?")
     parameters = dict(parse_qsl(query))
     ref = parameters.get("ref") or parameters.get("version")
@@ -298,6 +306,7 @@ def _patch(values: Sequence[Mapping[str, Any]], patch: Any, kustomize: Kustomize
     keys = [json.dumps(value, sort_keys=True) for value in values]
     distinct = dict(zip(keys, values, strict=True))
     if isinstance(patch, dict):
+        # Give the patch the form of a whole object. The `target` below, not the patch's name, selects the objects.
         default_type = {"apiVersion": values[0]["apiVersion"], "kind": values[0]["kind"]}
         patch = _with_name({**default_type, **patch}, 0)
     kustomization = {

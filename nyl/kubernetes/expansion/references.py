@@ -166,13 +166,16 @@ Use = ChartUse | RemoteUse | KustomizeUse
 
 
 def is_expandable(manifest: Manifest, aliases: Mapping[str, str]) -> bool:
-    """Check whether a document uses one of nyl's API groups or an alias."""
+    """Check whether a document uses one of nyl's API groups or an alias. Unlike `expandable`, it does not parse."""
     api = manifest.value["apiVersion"]
     return api.partition("/")[0] in _OWN_GROUPS or bool(aliases and f"{api}/{manifest.value['kind']}" in aliases)
 
 
 def expandable(manifest: Manifest, aliases: Mapping[str, str]) -> Use | None:
-    """Parse a document, or return None for an ordinary object. Raises NYL-RESOURCE-INVALID and reference errors."""
+    """Parse a document into the request to expand it, or return None for an ordinary object such as a Deployment.
+
+    Raises NYL-RESOURCE-INVALID, NYL-URL-REFUSED and the errors of `chart_reference`.
+    """
     api = manifest.value.get("apiVersion")
     kind = manifest.value.get("kind")
     if not isinstance(api, str) or not isinstance(kind, str):

@@ -81,7 +81,7 @@ class PublishedFolder:
         self.commit = commit
         """None if the branch does not exist or is unknown locally."""
         self.is_cached = is_cached
-        """Whether the commit comes from an earlier fetch."""
+        """Whether the commit comes from an earlier fetch. If so, `at` does not fetch other commits either."""
         self._reader = reader
 
     @cached_property
@@ -241,7 +241,7 @@ def push_tree_changes(
     signing = place.refs.repository.signing
     was_signing_required = signing.is_required
     commit = CommitWriter(place.refs.repository).write([spec])[0]
-    point("after publication commit")
+    point("after publication commit")  # Tests can inject a fault at each `point`.
     result = _push(place.refs, RefUpdate(place.ref, commit, published.commit), go_on)
     point("after publication push")
     # A push can succeed although its response is lost, and a retry is then rejected because the branch has moved.

@@ -138,6 +138,7 @@ class Project:
         """The `declared` environments, and the previews that the command works on."""
         self._templates = templates or {}
         self.groups = groups
+        """The EnvironmentGroups. The ApplicationGroups are in `kubernetes.groups`."""
         self.repositories = repositories
         self.units = tuple(units)
         self._declared_kubernetes = kubernetes
@@ -300,6 +301,7 @@ class Discovery:
         """Return a tree's project. Raises the same errors as `discover`."""
         files = self._files(tree, config)
         for known_files, known_project in self._known:
+            # `identities` has each file's content hash by path.
             has_same_files = known_files.identities == files.identities and known_files.links == files.links
             if has_same_files and known_project.config == config:
                 return known_project

@@ -29,6 +29,7 @@ _T = TypeVar("_T")
 _Query: TypeAlias = tuple[str, str]
 """The name of a query, and the path or variable that it is about."""
 _VariableSet: TypeAlias = list[list[str]]
+"""The variable queries of one scan in JSON form, such as `[["value", "stage"], ["workspace", ""]]`."""
 
 _NAMESPACE = "terraform-inputs/10"
 _MAX_VARIABLE_SETS = 16
@@ -43,25 +44,26 @@ _TREE_QUERIES: Mapping[str, Callable[[SourceTree, str], Any]] = {
     "submodules": SourceTree.submodules_above,
 }
 _VARIABLE_QUERIES: Mapping[str, Callable[[RootVariables, str], Any]] = {
-    # The default comes from the module, which is among the recorded files.
+    # UNKNOWN stands in for the variable's default. A changed default is detected by the "content" query of its file.
     "value": lambda variables, name: variables.value(name, UNKNOWN),
     "workspace": lambda variables, _: variables.workspace,
 }
 
 
 class RootScan(Struct, frozen=True):
-    """The part of a unit's declaration that a scan depends on, apart from its variables."""
+    """A request for a scan: the part of a unit's declaration that the scan depends on, apart from its variables."""
 
     program: str
     path: str
+    """The root module's directory."""
     root: str
     """`path` with its symlinks resolved."""
     declared: tuple[str, ...]
     """The files that `spec.files` selects, or by default those under `path`."""
     listed: tuple[str, ...]
-    """The files from those entries of `spec.files` that select no module."""
+    """The data files in `declared`: with `files: [app, data/*.json]`, the JSON files but not the module `app`."""
     spec: Mapping[str, Any]
-    """The fields that affect warnings, without the values that differ between environments."""
+    """The value of the spec's `checkout`, and whether `prepare` and `files` are set."""
 
 
 class RecordingVariables:
@@ -95,6 +97,7 @@ class _RecordingTree(SourceTree):
         self._tree = tree
 
     def files(self, directory: str = "", *, recursive: bool = True) -> list[str]:
+        # The query "files" is not recursive. "modes" lists the same paths as a recursive call.
         self.queries.add(("modes" if recursive else "files", directory))
         return self._tree.files(directory, recursive=recursive)
 
@@ -142,10 +145,11 @@ class _RecordingTree(SourceTree):
 class _ScanCache:
     """The scans of one tree.
 
-    Which variables matter is known only after a scan, so a lookup reads two kinds of rows. `key` hashes the `RootScan`:
+    Which variables matter is known only after a scan, so a lookup has two steps, each with its own kind of row:
 
-        key                               ->  the sets of variable queries that earlier scans made, newest first
-        key + digest of a set's answers   ->  [tree queries, digest of their answers, result]
+    1. The *request key*, a hash of the `RootScan`, leads to the variable sets of earlier scans, newest first.
+    2. A *result key* is the request key and a hash of one set's current values. It leads to `[tree queries, digest of
+       their answers, result]`. The result is valid if this tree's answers have the same digest.
     """
 
     def __init__(self, tree: SourceTree) -> None:
@@ -169,7 +173,7 @@ class _ScanCache:
     def add(
         self, request_key: str, variables: RecordingVariables, tree_queries: set[_Query], result: DiscoveredInputs
     ) -> None:
-        """Store a scan's result with its tree `queries`. Call `find` for the same key first."""
+        """Store a scan's result. Call `find` for the same key first, because it loads the earlier variable sets."""
         variable_set = sorted(map(list, variables.queries))
         result_key = request_key + variables.digest(variable_set)
         older_sets = [each for each in self._variable_sets[request_key] if each != variable_set]
