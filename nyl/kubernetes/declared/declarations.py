@@ -31,7 +31,7 @@ from nyl.project.parsing.values import ValidatedResource
 from nyl.project.resources import GitRepository, ReleaseRecord, resolve_repository
 
 _Document = Mapping[str, Any]
-_FORBIDDEN = (".git", ".github")
+_RESERVED_DIRECTORIES = (".git", ".github")
 """Directories reserved by Git and the Git host."""
 _Resource = TypeVar("_Resource")
 
@@ -64,10 +64,10 @@ def collect_declarations(project: Project, problems: Problems) -> Declarations:
     builder = _Builder(project, problems)
     records = project.kubernetes
     return Declarations(
-        clusters=builder.static("Cluster", _parse_cluster),
-        targets=builder.static("DeploymentTarget", partial(_project_target, project)),
-        argocd_instances=builder.static("ArgoCDInstance", _parse_argocd_instance),
-        projects=builder.static("AppProjectDefinition", _parse_app_project),
+        clusters=builder.untemplated("Cluster", _parse_cluster),
+        targets=builder.untemplated("DeploymentTarget", partial(_load_target, project)),
+        argocd_instances=builder.untemplated("ArgoCDInstance", _parse_argocd_instance),
+        projects=builder.untemplated("AppProjectDefinition", _parse_app_project),
         groups=builder.groups(records),
         releases={location.file: builder.release(record, location) for record, location in records.releases},
         repositories=project.repositories,
@@ -95,7 +95,7 @@ def written_bindings(document: Mapping[str, Any], source: str) -> Iterator[tuple
 
 def declared_target(project: Project, name: str) -> DeploymentTarget:
     """Load one target without validating other resources. Raises NYL-TARGET-UNKNOWN and the target's errors."""
-    return _project_target(project, *target_document(project, name))
+    return _load_target(project, *target_document(project, name))
 
 
 def check_publishable(project: Project, name: str) -> None:
@@ -132,7 +132,7 @@ class _Builder:
         self._problems = problems
         self._locations: dict[tuple[str, str], Location] = {}
 
-    def static(self, kind: str, make: Callable[[Mapping[str, Any], Location], _Resource]) -> dict[str, _Resource]:
+    def untemplated(self, kind: str, make: Callable[[Mapping[str, Any], Location], _Resource]) -> dict[str, _Resource]:
         resources: dict[str, _Resource] = {}
         for resource_kind, document, location in self._project.kubernetes.resources:
             name = document["metadata"]["name"]
@@ -178,18 +178,18 @@ def _parse_cluster(document: _Document, location: Location) -> Cluster:
         api_versions=tuple(kubernetes.get("apiVersions", ())),
         values=spec.get("values", {}),
         context=spec.get("live", {}).get("context"),
-        document=_without(document, "live"),
+        document=_template_variable(document, hidden="live"),
         location=location,
     )
 
 
-def _without(document: _Document, field: str) -> _Document:
+def _template_variable(document: _Document, *, hidden: str) -> _Document:
     """Return the document for use in templates, without one spec field."""
-    spec = {key: value for key, value in document["spec"].items() if key != field}
+    spec = {key: value for key, value in document["spec"].items() if key != hidden}
     return {**document, "metadata": {"labels": {}, **document["metadata"]}, "spec": spec}
 
 
-def _project_target(project: Project, document: _Document, location: Location) -> DeploymentTarget:
+def _load_target(project: Project, document: _Document, location: Location) -> DeploymentTarget:
     target = _parse_deployment_target(document, location, project.repositories)
     return replace(target, is_template=target.name in project.template_targets.values())
 
@@ -204,14 +204,14 @@ def _parse_deployment_target(
     return DeploymentTarget(
         name=name,
         labels=metadata.get("labels", {}),
-        cluster=spec.get("clusterRef", metadata)["name"],
+        cluster=spec["clusterRef"]["name"] if "clusterRef" in spec else name,
         match_labels=spec.get("applicationGroupSelector", {}).get("matchLabels", {}),
         values=spec.get("values", {}),
         publication=_publication(name, spec["publication"], location, repositories),
         catalog=spec.get("catalogApplication", {}),
         argocd=spec["argocdRef"]["name"] if "argocdRef" in spec else None,
         release_inputs=spec.get("releaseInputs", {}),
-        document=_without(document, "releaseInputs"),
+        document=_template_variable(document, hidden="releaseInputs"),
         location=location,
         copy_of=spec.get("copyOf"),
     )
@@ -247,7 +247,7 @@ def _publication_prefix(path: str, location: Location) -> str:
     has_control_characters = any(ord(char) < 32 for char in path)
     if path.startswith("/") or ".." in parts or "\\" in path or has_control_characters:
         raise _prefix_error(path, "must be a relative path without `..`, backslashes or control characters", location)
-    if any(part.casefold() == ".git" for part in parts) or (parts and parts[0].casefold() in _FORBIDDEN):
+    if any(part.casefold() == ".git" for part in parts) or (parts and parts[0].casefold() in _RESERVED_DIRECTORIES):
         raise _prefix_error(path, "is in a directory reserved by Git or the Git host", location)
     return "/".join(parts)
 

@@ -54,8 +54,8 @@ MOST_BYTES = 32 * 1024 * 1024
 _TIMEOUT = (10.0, 60.0)
 _MAX_REDIRECTS = 5
 _CHUNK = 1 << 16
-_FILE = "file://"
-_ALIAS = ("@", "alias:")
+_FILE_SCHEME = "file://"
+_ALIAS_PREFIXES = ("@", "alias:")
 _VERSION_CHECKS = "templates/nyl-dependency-versions.yaml"
 _PACKAGED = (ChartOrigin.OCI, ChartOrigin.REPOSITORY)
 _Loaded = TypeVar("_Loaded")
@@ -197,7 +197,7 @@ def _check_pin(reference: ChartReference, archive: bytes, title: str) -> None:
     if reference.origin is ChartOrigin.REPOSITORY and reference.digest not in ("", actual):
         fix = f"review the changes to the chart, then set `version: {reference.tag}@{actual}`"
         raise NylError(Code.DOWNLOAD_CHANGED, f"{title} has the digest {actual}.", fix)
-    version = _mapping(unpack_chart(archive, title), CHART_FILE).get("version")
+    version = _metadata(unpack_chart(archive, title), CHART_FILE).get("version")
     version = version.text if isinstance(version, WrittenFloat) else str(version)
     if reference.origin is ChartOrigin.GIT or version.removeprefix("v") == reference.tag.removeprefix("v"):
         return
@@ -230,11 +230,12 @@ def _with_dependencies(
     directory = reference.name if reference.is_remote else chart.directory
     if reference.origin in _PACKAGED or directory.endswith(ARCHIVES):
         return chart
-    if parents:
+    is_dependency = bool(parents)
+    if is_dependency:
         chart = replace(chart, content=_without_ignored(chart.content))
-    for declared, locked in _missing(chart.content):
-        source = _reference(declared, locked, reference, directory)
-        chart = _add(chart, _with_dependencies(source, load, (*parents, reference)), declared)
+    for declared, locked in _missing_dependencies(chart.content):
+        dependency = _dependency_reference(declared, locked, reference, directory)
+        chart = _with_subchart(chart, _with_dependencies(dependency, load, (*parents, reference)), declared)
     return chart
 
 
@@ -252,7 +253,7 @@ def _without_ignored(content: ChartContent) -> ChartContent:
     return ChartContent({path: data for path, data in content.files.items() if not ignored.match_file(path)})
 
 
-def _missing(content: ChartContent) -> Iterator[tuple[_Dependency, _Dependency]]:
+def _missing_dependencies(content: ChartContent) -> Iterator[tuple[_Dependency, _Dependency]]:
     """Yield each missing dependency with its lock entry, or with itself if it has none."""
     declared = _dependencies(content, "requirements.yaml") or _dependencies(content, CHART_FILE)
     if not declared:
@@ -268,7 +269,7 @@ def _missing(content: ChartContent) -> Iterator[tuple[_Dependency, _Dependency]]
 
 
 def _dependencies(content: ChartContent, file: str) -> list[_Dependency]:
-    entries = _mapping(content, file).get("dependencies")
+    entries = _metadata(content, file).get("dependencies")
     if not isinstance(entries, list):
         return []
     dependencies = []
@@ -279,7 +280,7 @@ def _dependencies(content: ChartContent, file: str) -> list[_Dependency]:
     return dependencies
 
 
-def _mapping(content: ChartContent, file: str) -> Mapping[str, Any]:
+def _metadata(content: ChartContent, file: str) -> Mapping[str, Any]:
     """Parse a metadata file. Invalid files count as empty, so that Helm reports them."""
     try:
         documents = read_values(content.files.get(file, b""), file)
@@ -292,25 +293,27 @@ def _subchart_names(content: ChartContent) -> Iterator[object]:
     for path, data in content.files.items():
         match path.split("/"):
             case ["charts", _, "Chart.yaml"]:
-                yield _mapping(content, path).get("name")
+                yield _metadata(content, path).get("name")
             case ["charts", archive] if archive.endswith(".tgz"):
                 try:
-                    yield _mapping(unpacked(data), CHART_FILE).get("name")
+                    yield _metadata(unpacked(data), CHART_FILE).get("name")
                 except ValueError:
                     continue
 
 
-def _reference(declared: _Dependency, locked: _Dependency, parent: ChartReference, directory: str) -> ChartReference:
+def _dependency_reference(
+    declared: _Dependency, locked: _Dependency, parent: ChartReference, directory: str
+) -> ChartReference:
     subject = f"the dependency {declared.name} of the chart {parent}"
-    if declared.repository.startswith(f"{_FILE}/"):
+    if declared.repository.startswith(f"{_FILE_SCHEME}/"):
         raise NylError(Code.PATH_REFUSED, f"{subject} has an absolute path.", "use a path such as `file://../common`")
-    if declared.repository.startswith(_FILE):
-        path = local_path(declared.repository.removeprefix(_FILE), directory)
+    if declared.repository.startswith(_FILE_SCHEME):
+        path = local_path(declared.repository.removeprefix(_FILE_SCHEME), directory)
         return replace(parent, name=path) if parent.is_remote else ChartReference(ChartOrigin.LOCAL, f"/{path}")
-    repository = locked.repository if declared.repository.startswith(_ALIAS) else declared.repository
+    repository = locked.repository if declared.repository.startswith(_ALIAS_PREFIXES) else declared.repository
     version = declared.version if is_exact_version(declared.version) else locked.version
     packaged = "use the packaged chart from its chart repository"
-    if not is_single_version(version) or repository.startswith(_ALIAS):
+    if not is_single_version(version) or repository.startswith(_ALIAS_PREFIXES):
         fix = packaged if parent.is_remote else "run `helm dependency update` and commit Chart.lock"
         raise NylError(Code.CHART_UNPINNED, f"{subject} (version {version!r}) is not locked in Chart.lock.", fix)
     if not repository.startswith(("https://", "http://", "oci://")):
@@ -319,7 +322,7 @@ def _reference(declared: _Dependency, locked: _Dependency, parent: ChartReferenc
     return chart_reference(repository, declared.name, version)
 
 
-def _add(chart: FoundChart, subchart: FoundChart, declared: _Dependency) -> FoundChart:
+def _with_subchart(chart: FoundChart, subchart: FoundChart, declared: _Dependency) -> FoundChart:
     # An archive keeps the parent's .helmignore from applying to the subchart's files.
     archive = gzip.compress(packed(subchart.content), 1, mtime=0)
     checks = chart.content.files.get(_VERSION_CHECKS, b"") + _version_check(declared, subchart.content).encode()
@@ -338,7 +341,7 @@ def _version_check(declared: _Dependency, subchart: ChartContent) -> str:
     """Return a template that fails on a version mismatch, where Helm would silently ignore the dependency's alias."""
     if not declared.version:
         return ""
-    actual = str(_mapping(subchart, CHART_FILE).get("version"))
+    actual = str(_metadata(subchart, CHART_FILE).get("version"))
     problem = f"dependency {declared.name} {actual} does not satisfy {declared.version}; run `helm dependency update`"
     comparison = f"semverCompare {json.dumps(declared.version)} {json.dumps(actual)}"
     return "{{ if not (" + comparison + ") }}{{ fail " + json.dumps(problem) + " }}{{ end }}"

@@ -18,7 +18,8 @@ from nyl.core.diagnostics import Location, Problems
 from nyl.project.config import ProjectConfig
 from nyl.project.files.paths import excluded_directories
 from nyl.project.files.trees import CommitTree, ProjectTree, WorktreeTree
-from nyl.project.resources import BUILT_IN_GROUPS, FORMAT, POINTER, FileRecord
+from nyl.project.resources import BUILT_IN_GROUPS, FORMAT, FileRecord
+from nyl.project.resources import POINTER as LFS_POINTER
 from nyl.project.units import UnitDocument, UnitKinds
 from nyl.project.unreadable import Unreadable, UnreadableCause
 
@@ -43,7 +44,7 @@ class ResourceFiles:
         """The project directory, relative to the repository root; '' is the root."""
         self._tree = tree
         self._parsed_files = {} if parsed_files is None else parsed_files
-        self._api_groups = BUILT_IN_GROUPS
+        self._api_versions = BUILT_IN_GROUPS
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
         self.identities = {path: files[path] for path in sorted(files) if not path.startswith(excluded)}
@@ -64,11 +65,11 @@ class ResourceFiles:
         If an installed driver provides that API version, the file is parsed again to find the driver's units.
         """
         records, invalid = self._load_records(self.identities)
-        foreign_versions = {version for record in records.values() for version in record.foreign}
-        driver_groups = (kinds.groups() & foreign_versions) if foreign_versions else frozenset()
-        if driver_groups:
-            self._api_groups = BUILT_IN_GROUPS | driver_groups
-            paths = {path for path, record in records.items() if not driver_groups.isdisjoint(record.foreign)}
+        unknown_versions = {version for record in records.values() for version in record.foreign}
+        driver_versions = (kinds.groups() & unknown_versions) if unknown_versions else frozenset()
+        if driver_versions:
+            self._api_versions = BUILT_IN_GROUPS | driver_versions
+            paths = {path for path, record in records.items() if not driver_versions.isdisjoint(record.foreign)}
             driver_records, driver_invalid = self._load_records({path: self.identities[path] for path in paths})
             records |= driver_records
             invalid |= driver_invalid
@@ -94,13 +95,12 @@ class ResourceFiles:
         if foreign:
             return self._skipped_documents(sorted(self._loaded_records))
         files = sorted(path for path, record in self._loaded_records.items() if record.has_mistyped)
-        mistyped = UnreadableCause.ENVELOPE
-        return (document for document in self._skipped_documents(files) if document.cause is mistyped)
+        return (document for document in self._skipped_documents(files) if document.cause is UnreadableCause.ENVELOPE)
 
     def _unreadable_paths(self) -> list[Unreadable]:
         # The record of a Git LFS pointer has the marker `POINTER` in place of an API version.
         in_lfs = {
-            path: UnreadableCause.LFS for path, record in self._loaded_records.items() if POINTER in record.foreign
+            path: UnreadableCause.LFS for path, record in self._loaded_records.items() if LFS_POINTER in record.foreign
         }
         return [Unreadable.at_path(cause, path) for path, cause in sorted((in_lfs | self.links).items())]
 
@@ -112,7 +112,7 @@ class ResourceFiles:
         for path, data in self._tree.read_many(files).items():
             may_declare_resource = self._loaded_records[path].has_mistyped or b"kind" in data.lower()
             if may_declare_resource:
-                yield from skipped_documents(data, path, self._api_groups)
+                yield from skipped_documents(data, path, self._api_versions)
 
     def spec_texts(self, documents: Sequence[UnitDocument]) -> list[str]:
         """Return each document's spec text, in order."""
@@ -156,7 +156,7 @@ class ResourceFiles:
 
     def _load_records(self, identities: Mapping[str, str]) -> tuple[dict[str, FileRecord], dict[str, "ParsedFile"]]:
         """Return all records and the invalid files, both by path. Only files that the disk cache lacks are parsed."""
-        version = f"{__version__}/{FORMAT}/{_digest(self._api_groups)}"
+        version = f"{__version__}/{FORMAT}/{_digest(self._api_versions)}"
         table = CacheTable[FileRecord](self.cache, "documents", version, FileRecord)
         cached = table.get_many(identities.values())
         records = {path: cached[identity] for path, identity in identities.items() if identity in cached}
@@ -174,14 +174,14 @@ class ResourceFiles:
         return records, invalid
 
     def _parse(self, paths: Iterable[str]) -> dict[str, "ParsedFile"]:
-        keys = {path: (path, self.identities[path], self._api_groups) for path in paths}
+        keys = {path: (path, self.identities[path], self._api_versions) for path in paths}
         if missing := [path for path, key in keys.items() if key not in self._parsed_files]:
             from nyl.project.parsing.documents import parse_file
 
             for path, data in self._tree.read_many(missing).items():
-                self._parsed_files[keys[path]] = parse_file(data, path, self._api_groups)
+                self._parsed_files[keys[path]] = parse_file(data, path, self._api_versions)
         return {path: self._parsed_files[key] for path, key in keys.items()}
 
 
-def _digest(groups: frozenset[str]) -> str:
-    return hashlib.sha256("\n".join(sorted(groups)).encode()).hexdigest()[:16]
+def _digest(api_versions: frozenset[str]) -> str:
+    return hashlib.sha256("\n".join(sorted(api_versions)).encode()).hexdigest()[:16]

@@ -28,8 +28,8 @@ from nyl.project.units import (
 )
 
 _EMPTY: Mapping[str, Any] = {}
-_FORMAT = 2
-_Spec = tuple[Mapping[str, Any] | None, tuple[ValueProblem, ...]]
+_CACHE_FORMAT = 2
+_SpecAndWarnings = tuple[Mapping[str, Any] | None, tuple[ValueProblem, ...]]
 """A rendered spec and its warnings."""
 
 
@@ -123,14 +123,15 @@ def _cached_specs(
     texts: _SpecTexts,
     cache: Cache,
     problems: Problems,
-) -> dict[str, _Spec]:
+) -> dict[str, _SpecAndWarnings]:
     """Return the valid specs by unit name, rendering only the cache misses."""
-    table = CacheTable[_Spec](cache, "renderings", f"{__version__}/{_FORMAT}", _Spec)
-    variables = _digest([environment.values, environment.document])
+    table = CacheTable[_SpecAndWarnings](cache, "renderings", f"{__version__}/{_CACHE_FORMAT}", _SpecAndWarnings)
+    environment_digest = _digest([environment.values, environment.document])
     keys = {}
     for document in documents:
         kind = kinds[document.api_version, document.kind]
-        keys[document.name] = f"{document.spec_digest}:{variables if document.templated else '-'}:{kind.digest}"
+        variables = environment_digest if document.templated else "-"
+        keys[document.name] = f"{document.spec_digest}:{variables}:{kind.digest}"
     cached = table.get_many(keys.values())
     specs = {name: cached[key] for name, key in keys.items() if key in cached}
     if missing := [document for document in documents if document.name not in specs]:
@@ -154,6 +155,7 @@ def rendered_unit(document: UnitDocument, spec: Mapping[str, Any], kind: UnitKin
     env = spec.get("env", _EMPTY)
     outputs = {name: _output(output) for name, output in spec["outputs"].items()} if "outputs" in spec else {}
     depends_on = tuple([_address(entry) for entry in spec["dependsOn"]]) if "dependsOn" in spec else ()
+    former_names = moved_from(spec)
     return RenderedUnit(
         api_version=document.api_version,
         kind=document.kind,
@@ -169,7 +171,7 @@ def rendered_unit(document: UnitDocument, spec: Mapping[str, Any], kind: UnitKin
         timeout=_timeout(spec["timeout"]) if "timeout" in spec else kind.default_timeout,
         passthrough=tuple(env.get("passthrough", ())),
         secrets=env.get("secrets", _EMPTY),
-        moved_from=next(reversed(moved_from(spec)), None),
+        moved_from=former_names[-1] if former_names else None,
     )
 
 

@@ -189,7 +189,7 @@ def headline(outcomes: Sequence[Outcome], errors: int) -> str:
     parts = _counted_labels(labels)
     if errors:
         parts.insert(0, counted(errors, "error"))
-    text = ", ".join(parts) or _without_changes(outcomes)
+    text = ", ".join(parts) or _headline_without_changes(outcomes)
     unplanned = sum(unit.plan_error is not None for unit in units_of(outcomes))
     if unplanned:
         text += f" ({unplanned} not planned)"
@@ -223,10 +223,10 @@ def change_summary(unit: UnitReport) -> str:
     stops_before_plan = stays_current(unit) and is_expected_to_stop
     if unit.changes is None or stops_before_plan:
         return ""
-    return _without_resource_actions(unit) + provisional_label(unit)
+    return _summary_without_resource_actions(unit) + provisional_label(unit)
 
 
-def _without_resource_actions(unit: UnitReport) -> str:
+def _summary_without_resource_actions(unit: UnitReport) -> str:
     """Describe a plan that has no resource actions, either because there are none or because it is only text."""
     lists_resources = unit.resources is not None
     has_text = bool(str(unit.changes).strip())
@@ -290,7 +290,7 @@ def _counted_labels(labels: Iterable[str]) -> list[str]:
     return [f"{totals[label]} {label}" for label in in_headline_order if totals[label]]
 
 
-def _without_changes(outcomes: Sequence[Outcome]) -> str:
+def _headline_without_changes(outcomes: Sequence[Outcome]) -> str:
     if outcomes and all(outcome.lacks_units for outcome in outcomes):
         return "no enabled units"
     units = [unit for outcome in outcomes for unit in outcome.unchanged]
@@ -310,11 +310,10 @@ def _resource_counts(changes: Sequence[ResourceChange]) -> str:
 
 
 def _sorted(units: Iterable[UnitReport]) -> tuple[UnitReport, ...]:
-    return tuple(sorted(units, key=_position))
+    return tuple(sorted(units, key=_sort_key))
 
 
-def _position(unit: UnitReport) -> int:
+def _sort_key(unit: UnitReport) -> int:
     """Return the sort key. A unit that is only renamed, or left to a newer commit, usually sorts by its verdict."""
-    if unit.may_run or unit.policies:
-        return _ORDER[_category(unit)]
-    return _ORDER[unit.verdict]
+    sorts_by_category = unit.may_run or unit.policies
+    return _ORDER[_category(unit) if sorts_by_category else unit.verdict]

@@ -16,8 +16,6 @@ from nyl.units.inputs import Inputs
 from nyl.units.protocol import CAPABILITY_METHODS, missing_methods, protocol_problems
 
 _REFERENCE = {"fromUnit": {"unit": "producer", "output": "value"}}
-_PROJECT_DIRECTORY = ""
-"""The source of input files that a driver can read without declaring it."""
 
 
 def declaration_problems(driver: Driver, specs: Iterable[Mapping[str, Any]]) -> list[str]:
@@ -117,7 +115,8 @@ def _input_problems(spec: Mapping[str, Any], inputs: Inputs, again: Inputs) -> l
         f"declares source {pointer}, which is not in the spec" for pointer in pointers if not _has(spec, pointer)
     ]
     for files in inputs.files:
-        if files.source not in pointers | {_PROJECT_DIRECTORY}:
+        is_in_project_directory = files.source == ""
+        if not is_in_project_directory and files.source not in pointers:
             problems.append(f"reads files from undeclared source {files.source}")
     return problems
 

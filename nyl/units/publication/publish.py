@@ -128,13 +128,13 @@ def planned_change(
     summary = "" if update.is_empty else "\n".join([*_plan_lines(tree, update, diffs), ""])
     if not diffs:
         return Planned(summary, digest(facts))
-    texts = [summary, *(diff.text for diff in diffs)]
-    kinds = [SectionKind.SUMMARY, *(diff.section for diff in diffs)]
-    files = [None, *(diff.file for diff in diffs)]
     # A blank line separates each text from the next. A section records how many lines of the joined text it covers.
-    texts = [f"{text}\n" for text in texts[:-1]] + texts[-1:]
-    sections = (PlanSection(kind, text.count("\n"), file) for kind, text, file in zip(kinds, texts, files, strict=True))
-    return Planned("".join(texts), digest(facts), sections=tuple(sections))
+    sections = [PlanSection(SectionKind.SUMMARY, summary.count("\n") + 1, None)]
+    for number, diff in enumerate(diffs, start=1):
+        blank_lines = 1 if number < len(diffs) else 0
+        sections.append(PlanSection(diff.section, diff.text.count("\n") + blank_lines, diff.file))
+    text = "\n".join([summary, *(diff.text for diff in diffs)])
+    return Planned(text, digest(facts), sections=tuple(sections))
 
 
 def destination_facts(environment: str, target: DeploymentTarget) -> dict[str, object]:
@@ -175,13 +175,13 @@ def verify(unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts)
     if source is None:
         return NO_PROJECT
     try:
-        published, drift = read_tree(unit, source, receipt)
+        tree_on_branch, drift = read_tree(unit, source, receipt)
     except NylError as error:
         return failure_from_error(error)
     if drift is None and attests_health(unit.spec):
         from nyl.units.publication.rollout import verify_rollout
 
-        return verify_rollout(unit, context, source, published)
+        return verify_rollout(unit, context, source, tree_on_branch)
     return Verified(drift is not None, drift or "")
 
 
@@ -350,7 +350,8 @@ class _Publication:
             names = sorted(rendering.releases.keys() | resolved.keys())
             changed = [name for name in names if rendering.releases.get(name) != resolved.get(name)]
             return f"the inputs of {', '.join(changed)} changed on the publication branch after the unit was resolved"
-        if self._context.fingerprint not in (None, rendering.fingerprint):
+        resolved_fingerprint = self._context.fingerprint
+        if resolved_fingerprint is not None and resolved_fingerprint != rendering.fingerprint:
             return "the tree's sources changed after the unit was resolved"
         return None
 

@@ -72,11 +72,13 @@ def complete_lock_file(file: Path, plugins: Path, archives: Path, *, readonly: b
     mismatched = set()
     for entry in read_lock_file(file):
         packages = (plugins / entry.name).glob("*/")
-        cached = {_cached_package_checksum(package, _change_times(package)) for package in packages}
-        can_compare = entry.checksums and cached and None not in cached
-        if not can_compare or cached & entry.checksums:
+        cached_checksums = {_cached_package_checksum(package, _change_times(package)) for package in packages}
+        has_unhashable_package = None in cached_checksums
+        if not entry.checksums or not cached_checksums or has_unhashable_package:
             continue
-        addable = set() if readonly else verified_checksums(entry, archives) & cached
+        if cached_checksums & entry.checksums:
+            continue
+        addable = set() if readonly else verified_checksums(entry, archives) & cached_checksums
         if not addable or not _add_checksums(file, entry, addable):
             mismatched.add(entry.name)
     return mismatched
@@ -130,7 +132,8 @@ def _save_archives(links: Path, entries: list[LockedProvider], archives: Path) -
             name = f"{_digest(link.open('rb'))}.zip"
             if name in wanted:
                 archives.mkdir(mode=0o700, exist_ok=True)
-                Path(shutil.move(link, archives / "draft")).replace(archives / name)
+                draft = Path(shutil.move(link, archives / "draft"))
+                draft.replace(archives / name)
 
 
 def _remember_added_checksums(before: list[LockedProvider], after: list[LockedProvider], archives: Path) -> None:

@@ -26,12 +26,12 @@ from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, eithe
 
 _MAX_NAMES = 5
 _COMMAND_ARGUMENTS = ("command", "commands", "program", "interpreter", "args", "working_dir")
-_NOT_READ = ("description", "tags", "output_path", "destination", "inline")
+_UNREAD_ARGUMENTS = ("description", "tags", "output_path", "destination", "inline")
 """Arguments whose paths the tool does not read."""
 _PATH_ARGUMENT = re.compile(
     r"(^|_)(dir|directory|folder|root|path|file|filename|dockerfile|source|chart|context|script)s?$"
 )
-_REPOSITORY = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/")
+_REPOSITORY_PREFIXES = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/")
 _REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")  # such as terraform-aws-modules/vpc/aws
 _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
 """Commit ids and version tags. Telling other tags from branches would require contacting the remote."""
@@ -68,28 +68,29 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
         reads.unbounded.add(Location(root))
 
     blocks = [block for loaded in reads.loaded.values() for block in loaded.blocks]
-    programs = [block.location for block in blocks if runs_program(block)]
-    if programs:
+    program_blocks = [block.location for block in blocks if runs_program(block)]
+    if program_blocks:
         _add_program_files(reads, declared)
     if request.spec.get("prepare"):  # that command may download the modules
         reads.missing_modules.clear()
 
-    warnings = {*_module_warnings(unpinned), *_file_warnings(request, reads, programs)}
-    may_read_any = bool(programs or reads.unbounded or any(each.syntax_errors for each in reads.loaded.values()))
+    warnings = {*_module_warnings(unpinned), *_file_warnings(request, reads, program_blocks)}
+    has_syntax_errors = any(each.syntax_errors for each in reads.loaded.values())
+    may_read_any = bool(program_blocks or reads.unbounded or has_syntax_errors)
     return DiscoveredInputs(
         frozenset(reads.required),
         frozenset(reads.possible),
         warnings=tuple(sorted(warnings, key=lambda warning: (warning.location, warning.message))),
         unused=frozenset() if may_read_any else declared - reads.required - reads.possible,
-        has_outside_inputs=any(map(_reads_data, blocks)) or bool(unpinned),
+        has_outside_inputs=any(map(_reads_changing_data, blocks)) or bool(unpinned),
     )
 
 
-def _file_warnings(request: RootScan, reads: FileReads, programs: Sequence[Location]) -> Iterator[Diagnostic]:
-    if programs and not request.spec.get("files"):
+def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
+    if program_blocks and not request.spec.get("files"):
         yield from _built_archive_warnings(reads)
     if request.spec["checkout"] == "files":
-        yield from map(_partial_checkout_warning, (*programs, *reads.unbounded))
+        yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
     lists_other_files = not reads.required.issuperset(request.listed)
     yield from path_warnings(reads, lists_data=lists_other_files)
 
@@ -112,7 +113,7 @@ def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
     return unpinned
 
 
-def _reads_data(block: HclBlock) -> bool:
+def _reads_changing_data(block: HclBlock) -> bool:
     """Return whether a block is a data source, such as `terraform_remote_state`, that a deployment can change."""
     return block.type == "data" and _CONSTANT_DATA.isdisjoint(block.labels[:1])
 
@@ -141,7 +142,7 @@ def can_move(source: object, version: object) -> bool:
     """Return whether a remote module is unpinned, as with `?ref=main` or `version = "~> 5.0"`."""
     if not is_known(source) or is_local_source(source):
         return False
-    if source.startswith(_REPOSITORY):
+    if source.startswith(_REPOSITORY_PREFIXES):
         query = parse_qs(source.partition("?")[2].replace("+", "%2B"))
         ref = (query.get("ref") or query.get("rev") or [""])[0]
         return not (ref.startswith(("tags/", "refs/tags/")) or _FIXED_REF.fullmatch(ref))
@@ -180,7 +181,7 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
     while pending:
         name, value = pending.pop()
         identity = (name, value if isinstance(value, str) else id(value))
-        if name in _NOT_READ or identity in seen:
+        if name in _UNREAD_ARGUMENTS or identity in seen:
             continue
         seen.add(identity)
         if isinstance(value, Choice):

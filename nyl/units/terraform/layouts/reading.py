@@ -26,7 +26,7 @@ _OTHER_FORMATS = re.compile(r"\.(hcl|backend)$|(backend|state).*\.(conf|config|c
 """Other names of argument files, such as `prod.hcl` or `backend-dev.conf`."""
 _OTHER_TOOLS = re.compile(r"(^|/)(\.[^/]*|terragrunt[^/]*)$|\.(pkr|pkrvars|tftest|tofutest|nomad|tm|tf|tofu)\.\w+$")
 """The exceptions to `_OTHER_FORMATS`, such as `.tflint.hcl`, `terragrunt.hcl` or `image.pkr.hcl`."""
-_UNSUPPORTED = re.compile(r"[\\*?\[{=]|^!")
+_UNSUPPORTED_IN_PATH = re.compile(r"[\\*?\[{=]|^!")
 """In a path, a unit would read these characters as a glob or template. `-backend-config` reads `=` as a setting."""
 _NOT_DEPLOYED = SAMPLES | {"sample", "samples", "tests"}
 _ENVIRONMENT_INPUTS = ("env", "environment", "stage", "env_name", "environment_name")
@@ -35,7 +35,7 @@ _ENVIRONMENT_INPUTS = ("env", "environment", "stage", "env_name", "environment_n
 
 def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[RootFacts]) -> Layout:
     """Read the argument files and Atlantis projects. `roles` classifies every module directory, not only `roots`."""
-    names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _is_candidate(path)}
+    names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _may_be_argument_file(path)}
     files = _argument_files(tree, roles, roots, names_by_path)
     atlantis_file = next(filter(tree.is_file, atlantis.FILE_NAMES), None)
     if atlantis_file is None:
@@ -45,20 +45,22 @@ def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[Roo
         document = documents[0].value if documents else None
         usable = {path: names for path, names in names_by_path.items() if names is not None}
         projects = list(atlantis.read_projects(document, [root.directory for root in roots], usable))
-        is_complete = atlantis.lists_all_projects(document)
+        lists_all_projects = atlantis.lists_all_projects(document)
     except (NylError, TypeError, ValueError) as error:
         reason = error.diagnostic.message if isinstance(error, NylError) else str(error)
         text = f"Which arguments does Atlantis pass? Cannot read {atlantis_file}: {reason.rstrip('.')}."
-        return Layout(roots, files, unlisted=question(text, Sentence("correct the file, ", REGENERATE)))
+        unreadable_file = question(text, Sentence("correct the file, ", REGENERATE))
+        return Layout(roots, files, unlisted=unreadable_file)
     text = f"Is the module still deployed? {atlantis_file} has no project for it."
-    return Layout(roots, files, projects, unlisted=question(text, "enable the unit if it is") if is_complete else None)
+    no_project = question(text, "enable the unit if it is") if lists_all_projects else None
+    return Layout(roots, files, projects, unlisted=no_project)
 
 
 def read_root(tree: SourceTree, directory: str) -> RootFacts:
     """Read the declarations of a root module."""
-    root = RootModule(tree, directory, "tofu", {})
+    root = RootModule(tree, directory, program="tofu", spec={})
     settings = root.backend_settings
-    hints = [*map(root.variable, _ENVIRONMENT_INPUTS), *map(settings.get, ("key", "prefix"))]
+    environment_hints = [*map(root.variable, _ENVIRONMENT_INPUTS), *map(settings.get, ("key", "prefix"))]
     has_backend = root.module.backend is not None
     return RootFacts(
         directory,
@@ -67,7 +69,7 @@ def read_root(tree: SourceTree, directory: str) -> RootFacts:
         has_backend=has_backend,
         is_backend_complete=not has_backend or (root.state is not None and bool(settings)),
         has_computed_backend=root.has_computed_backend,
-        hints=tuple(hint for hint in hints if isinstance(hint, str)),
+        hints=tuple(hint for hint in environment_hints if isinstance(hint, str)),
     )
 
 
@@ -83,22 +85,26 @@ def _argument_files(
     above_roots = {parent for root in roots for parent in ancestor_directories(root.directory)}
     files = []
     for path, names in names_by_path.items():
-        if path in automatic or not (names or path.endswith(_TERRAFORM_SUFFIXES)):
+        is_argument_file = bool(names) or path.endswith(_TERRAFORM_SUFFIXES)
+        if path in automatic or not is_argument_file:
             continue
         module = _nearest_parent(path, modules)
-        if _NOT_DEPLOYED.isdisjoint(words(path.removeprefix(module or ""))):
+        path_in_module = path.removeprefix(module or "")
+        if _NOT_DEPLOYED.isdisjoint(words(path_in_module)):
             scope = _nearest_parent(path, above_roots) or ""  # only the modules under this directory can use the file
             files.append(ArgumentFile(path, names or frozenset(), module, is_usable=names is not None, scope=scope))
     return files
 
 
-def _is_candidate(path: str) -> bool:
+def _may_be_argument_file(path: str) -> bool:
     return path.endswith(_TERRAFORM_SUFFIXES) or bool(_OTHER_FORMATS.search(path) and not _OTHER_TOOLS.search(path))
 
 
 def _names_set_by(tree: SourceTree, path: str) -> frozenset[str] | None:
     """Return the variables or backend arguments that a file sets, or None if a unit cannot use the file."""
-    settings = None if _UNSUPPORTED.search(path) or not path.isprintable() else read_backend_files(tree, [path])
+    if _UNSUPPORTED_IN_PATH.search(path) or not path.isprintable():
+        return None
+    settings = read_backend_files(tree, [path])
     return None if settings is None else frozenset(settings)
 
 
