@@ -69,7 +69,11 @@ def committed_filters(
 ) -> dict[str, str]:
     """Return the filter of each path that has one, according to a commit's attributes."""
     files = attribute_files(objects, listing)
-    return _filters(repository, files, paths) if paths and _attributes_match(_ANY_FILTER, repository, files) else {}
+    return (
+        _assigned_filters(repository, files, paths)
+        if paths and _attributes_match(_ANY_FILTER, repository, files)
+        else {}
+    )
 
 
 def attribute_files(objects: ObjectReader, listing: TreeListing) -> dict[str, bytes]:
@@ -102,8 +106,10 @@ def git_with_attributes(
                 (tree / path).parent.mkdir(parents=True, exist_ok=True)
                 (tree / path).write_bytes(content)
         options = [f"--git-dir={repository.git_dir}", f"--work-tree={tree}"]
-        no_index = {"GIT_INDEX_FILE": str(tree.with_name("index"))}
-        yield lambda *arguments, stdin=b"": gateway.run([*options, *arguments], tree, stdin, _TIMEOUT_SECONDS, no_index)
+        empty_index = {"GIT_INDEX_FILE": str(tree.with_name("index"))}
+        yield lambda *arguments, stdin=b"": gateway.run(
+            [*options, *arguments], tree, stdin, _TIMEOUT_SECONDS, empty_index
+        )
 
 
 class FilteredFiles:
@@ -134,7 +140,7 @@ class FilteredFiles:
     def lfs_files(self) -> tuple[str, ...]:
         """The files in Git LFS. A unit's checkout has their pointer files instead of their contents."""
         is_used = _attributes_match(_LFS, self._repository, self._attributes)
-        found = _filters(self._repository, self._attributes, self.listing) if is_used else {}
+        found = _assigned_filters(self._repository, self._attributes, self.listing) if is_used else {}
         return tuple(path for path, name in found.items() if name == "lfs")
 
     def read(self, path: str) -> bytes | UnavailableFile:
@@ -241,7 +247,7 @@ def content_filters(repository: Repository, files: Mapping[str, bytes], paths: I
 
     Git LFS is excluded, and so is a filter that the clone configures to leave checkouts unchanged, such as nbstripout.
     """
-    found = _filters(repository, files, paths) if may_filter(repository, files) else {}
+    found = _assigned_filters(repository, files, paths) if may_filter(repository, files) else {}
     names = {name for name in set(found.values()) - {"lfs"} if not _checks_out_unchanged(repository, name)}
     return {path: name for path, name in found.items() if name in names}
 
@@ -276,7 +282,7 @@ def setup_advice(repository: Repository, name: str) -> str:
     return f"set `filter.{name}.smudge` and `filter.{name}.clean` in {scope} Git configuration"
 
 
-def _filters(repository: Repository, files: Mapping[str, bytes], paths: Iterable[str]) -> dict[str, str]:
+def _assigned_filters(repository: Repository, files: Mapping[str, bytes], paths: Iterable[str]) -> dict[str, str]:
     values = _check_attributes(repository, files, paths, ["filter"])
     return {path: os.fsdecode(value) for path, value in values if value not in _NO_FILTER}
 

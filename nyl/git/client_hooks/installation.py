@@ -126,12 +126,10 @@ def install(repository: Repository, *, shared: bool) -> HookStatus:
     place = _hook_place(repository)
     current = status(repository)
     is_tracked = _is_tracked(repository, place.hook)
-    is_committed = is_tracked and (current.before is None or _is_tracked(repository, current.before))
-    if is_committed and current.state is HookState.INSTALLED:
-        # A committed hook needs only this clone's paths, unless an earlier release wrote local paths into the script.
-        _write_paths_file(repository)
-        if _EMPTY_PYTHON_PATH not in _content(place.hook):
-            _write_hook(place.hook, _TEMPLATE.read_bytes())
+    chained_hook = current.before
+    is_whole_chain_tracked = is_tracked and (chained_hook is None or _is_tracked(repository, chained_hook))
+    if is_whole_chain_tracked and current.state is HookState.INSTALLED:
+        _set_up_tracked_hook(repository, place.hook)
         return current
     try:
         _check_place(place, shared=shared)
@@ -141,6 +139,13 @@ def install(repository: Repository, *, shared: bool) -> HookStatus:
             return current
         raise
     return _write_and_chain(repository, place)
+
+
+def _set_up_tracked_hook(repository: Repository, hook: Path) -> None:
+    _write_paths_file(repository)
+    has_local_paths = _EMPTY_PYTHON_PATH not in _content(hook)
+    if has_local_paths:
+        _write_hook(hook, _TEMPLATE.read_bytes())
 
 
 def _write_and_chain(repository: Repository, place: HookPlace) -> HookStatus:
@@ -164,10 +169,10 @@ def status(repository: Repository) -> HookStatus:
     """Report which pre-push hook Git runs."""
     active, *others = _active_and_default_places(repository)
     misplaced = next((place.hook for place in others if _is_nyl_hook(place.hook)), None)
-    own = _nyl_hook_path(active)
-    if _is_nyl_hook(own) and os.access(own, os.X_OK):
+    nyl_hook = _nyl_hook_path(active)
+    if _is_nyl_hook(nyl_hook) and os.access(nyl_hook, os.X_OK):
         before = active.before if _exists(active.before) else None
-        state = HookState.INSTALLED if own == active.hook else HookState.CALLED
+        state = HookState.INSTALLED if nyl_hook == active.hook else HookState.CALLED
         return HookStatus(active.hook, state, before, misplaced)
     if os.access(active.hook, os.X_OK):
         users_script = active.own_lines or active.hook
@@ -183,16 +188,16 @@ def uninstall(repository: Repository) -> tuple[Path, ...]:
     places = _active_and_default_places(repository)
     for place in places:
         _remove_duplicate_pre_commit(place)
-    installed: dict[Path, Path] = {}
+    chained_by_hook: dict[Path, Path] = {}
     for place in places:
-        installed |= {hook: place.before for hook in (place.hook, place.legacy) if _is_nyl_hook(hook)}
-    for hook, before in installed.items():
-        if _exists(before):
-            before.rename(hook)
+        chained_by_hook |= {hook: place.before for hook in (place.hook, place.legacy) if _is_nyl_hook(hook)}
+    for hook, chained in chained_by_hook.items():
+        if _exists(chained):
+            chained.rename(hook)
         else:
             hook.unlink()
     (repository.common_dir / _PATHS_FILE).unlink(missing_ok=True)
-    return tuple(installed)
+    return tuple(chained_by_hook)
 
 
 def receives_pushed_refs(repository: Repository) -> bool:
@@ -381,8 +386,8 @@ def _write_hook(hook: Path, text: bytes) -> None:
 def _active_and_default_places(repository: Repository) -> list[HookPlace]:
     """Return the active hooks directory and the default one, which core.hooksPath may override."""
     active = _hook_place(repository)
-    own = _place_at(repository, repository.common_dir / "hooks")
-    return [active] if active.folder == own.folder else [active, own]
+    default = _place_at(repository, repository.common_dir / "hooks")
+    return [active] if active.folder == default.folder else [active, default]
 
 
 def _run_by_lefthook(repository: Repository, place: HookPlace) -> list[Path]:

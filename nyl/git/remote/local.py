@@ -160,7 +160,9 @@ class LocalCopy(EmbeddedRemote):
         on_remote = {ref: commit for ref, commit in self._seen().items() if ref in local}
         own = {ref: commit for ref, commit in local.items() if commit is not None}
         is_published = all(ref in on_remote and self._tip_contains(on_remote[ref], own[ref]) for ref in own)
-        return own | on_remote if is_published else on_remote | own
+        if is_published:
+            return own | on_remote
+        return on_remote | own
 
     def _tip_contains(self, tip: str, commit: str) -> bool:
         return tip == commit or is_ancestor(self.repository, commit, [tip])

@@ -210,14 +210,14 @@ def _normalize_key(key: str) -> str:
 class _Fields:
     """Validating accessors for one JSON object in the index."""
 
-    def __init__(self, raw: Any, place: str) -> None:
+    def __init__(self, raw: Any, label: str) -> None:
         if not isinstance(raw, dict):
-            _reject(place, "a required JSON object is missing or has the wrong type")
+            _reject(label, "a required JSON object is missing or has the wrong type")
         self.raw: dict[str, Any] = raw
-        self._place = place
+        self._label = label
 
     def inner(self, name: str) -> "_Fields":
-        return _Fields(self.raw.get(name), self._place)
+        return _Fields(self.raw.get(name), self._label)
 
     def optional(self, name: str) -> "_Fields | None":
         return self.inner(name) if self.raw.get(name) is not None else None
@@ -225,7 +225,7 @@ class _Fields:
     def text(self, name: str) -> str:
         value = self.raw.get(name)
         if not isinstance(value, str):
-            _reject(self._place, f"`{name}` must be a string")
+            _reject(self._label, f"`{name}` must be a string")
         return value
 
     def optional_text(self, name: str) -> str | None:
@@ -234,22 +234,22 @@ class _Fields:
     def texts(self, name: str) -> tuple[str, ...]:
         values = self.raw.get(name, [])
         if not isinstance(values, list) or not all(isinstance(value, str) for value in values):
-            _reject(self._place, f"`{name}` must be a list of strings")
+            _reject(self._label, f"`{name}` must be a list of strings")
         return tuple(values)
 
     def commit(self, name: str) -> str | None:
         value = self.optional_text(name)
         if value is not None and not _COMMIT.fullmatch(value):
-            _reject(self._place, f"`{name}` must be a full commit ID")
+            _reject(self._label, f"`{name}` must be a full commit ID")
         return value
 
     def digests(self, name: str, is_key: Callable[[str], bool]) -> dict[str, str]:
         digests = self.inner(name).raw
         for key, value in digests.items():
             if not is_key(key):
-                _reject(self._place, f"`{name}` lists {key!r}, which is not a file path under the prefix")
+                _reject(self._label, f"`{name}` lists {key!r}, which is not a file path under the prefix")
             if not isinstance(value, str) or not _SHA256.fullmatch(value):
-                _reject(self._place, f"`{name}` has an invalid SHA-256 digest for {key!r}")
+                _reject(self._label, f"`{name}` has an invalid SHA-256 digest for {key!r}")
         return digests
 
 
@@ -260,5 +260,5 @@ def _is_file(path: str) -> bool:
     return all(part not in ("", ".", "..") and part.lower() != ".git" for part in path.split("/"))
 
 
-def _reject(place: str, reason: str, fix: str = "restore the index from Git history or a backup") -> NoReturn:
-    raise NylError(Code.TREE_INDEX, f"The index {place} cannot be used: {reason}.", fix, location=Location(place))
+def _reject(label: str, reason: str, fix: str = "restore the index from Git history or a backup") -> NoReturn:
+    raise NylError(Code.TREE_INDEX, f"The index {label} cannot be used: {reason}.", fix, location=Location(label))

@@ -150,8 +150,12 @@ class _FileParser:
                 self._parse_unit(document)
         except NylError as error:
             self._problems.append(error)
+        if api_version == RESOURCES:
+            self._separate_template_problems(document, first_new)
+
+    def _separate_template_problems(self, document: RawDocument, first_new: int) -> None:
         new_problems = self._problems[first_new:]
-        if new_problems and api_version == RESOURCES and self._kind(document) == "EnvironmentTemplate":
+        if new_problems and self._kind(document) == "EnvironmentTemplate":
             self._template_problems += new_problems
             del self._problems[first_new:]
 

@@ -63,7 +63,7 @@ class HeldOutput:
     def __init__(self, context: ExecutionContext) -> None:
         self._context = context
         self.data = bytearray()
-        self._errors: list[str] = []
+        self._held_errors: list[str] = []
         self._progress: Transcript | None = None
         """Prints the progress messages inside `before_state_is_masked`. Otherwise None."""
         self._shown: LastLines | None = None
@@ -99,13 +99,13 @@ class HeldOutput:
         assert isinstance(context, UnitContext)
         sink = context.sink
         self._shown = LastLines(context.sink)
-        context.sink = self._errors.append
+        context.sink = self._held_errors.append
         self._progress = Transcript(self._shown, context.masker)
         try:
             yield
         except TerraformError:
             # After a timeout or cancellation, no command can read the state, so the errors cannot be masked.
-            if self._errors:
+            if self._held_errors:
                 self._shown(_ERRORS_WITHHELD)
             raise
         finally:
@@ -126,8 +126,8 @@ class HeldOutput:
         shown = self._shown = LastLines(sink)
 
         def keep_errors(line: str) -> None:
-            if self._errors or "Error: " in line:
-                self._errors.append(line)
+            if self._held_errors or "Error: " in line:
+                self._held_errors.append(line)
             else:
                 shown(line)
 
@@ -156,7 +156,7 @@ class HeldOutput:
         self.data.clear()
 
     def _show_errors(self, sink: Sink, masker: Masker) -> None:
-        errors = without_quoted_objects("".join(f"{line}\n" for line in self._errors))
+        errors = without_quoted_objects("".join(f"{line}\n" for line in self._held_errors))
         _show(errors.encode(), sink, masker)
 
 
@@ -246,9 +246,9 @@ def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> Non
     secrets = set(_texts(list(copied)))
     if not display_only and not secrets:
         return
-    public = _public_text(workdir)
-    display_only = {text for text in display_only if text not in public}
-    secrets = {text for text in secrets if text not in public}
+    public_names = _public_text(workdir)
+    display_only = {text for text in display_only if text not in public_names}
+    secrets = {text for text in secrets if text not in public_names}
     source = b"\n".join(workdir.module_texts.values()).decode(errors="replace")
     coincidental = {text for text in secrets if _may_occur_by_chance(text, source)}
     display_only |= coincidental

@@ -49,18 +49,18 @@ def check_withheld_inputs(
     context = workdir.context
     if not isinstance(context, UnitContext):
         return
-    exported: dict[str, str] = {}
+    withheld: dict[str, str] = {}
     for name, text in context.runner_variables.items():
         if text and name.startswith(_PREFIX) and name in context.withheld:
-            exported[name.removeprefix(_PREFIX)] = text
-    if not exported:
+            withheld[name.removeprefix(_PREFIX)] = text
+    if not withheld:
         return
-    effective = set(declared()).intersection(exported).difference(_overridden(workdir))
-    if not effective:
+    would_take_effect = set(declared()).intersection(withheld).difference(_overridden(workdir))
+    if not would_take_effect:
         return
-    withheld = {name: exported[name] for name in effective}
+    relevant = {name: withheld[name] for name in would_take_effect}
     has_receipt = context.receipt.secret_variables is not None  # the field is None only without a receipt
-    if reason := reason_to_stop(json.loads(plan_json()), withheld, has_receipt=has_receipt):
+    if reason := reason_to_stop(json.loads(plan_json()), relevant, has_receipt=has_receipt):
         raise TerraformError(reason, FailureCategory.VARIABLES)
 
 

@@ -409,21 +409,28 @@ def _prepare(
     workdir = workdir.with_variables(**path_variable(binary, context.variables, workdir.place("tool-bin")))
     if unit.spec.get("terragrunt"):
         return _prepare_with_terragrunt(workdir, how, cleanup)
-    if "backendType" in unit.spec:
-        write_backend_block(directory / _BACKEND_FILE, unit.spec["backendType"])
+    return _prepare_without_terragrunt(workdir, how)
+
+
+def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
+    spec = workdir.unit.spec
+    if "backendType" in spec:
+        write_backend_block(workdir.folder / _BACKEND_FILE, spec["backendType"])
     if how.before_init is not None:
         how.before_init(workdir)
     if how.purpose is Purpose.VALIDATE:
         return workdir
-    locked_before_init = locked_providers(directory)
+    locked_before_init = locked_providers(workdir.folder)
     # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts.
     may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
     workdir = _run_init(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
-    check_backend(workdir.backend, workdir.workspace, unit.spec.get("backendType"))
+    check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
     _warn_unpinned(workdir, locked_before_init)
-    if workdir.workspace_exists and _lacks_workspace(workdir):
+    init_found_no_state = not workdir.workspace_exists
+    if init_found_no_state:
+        _use_scratch_state(workdir)
+    elif _lacks_workspace(workdir):
         workdir = _without_backend(workdir)
-    if not workdir.workspace_exists:
         _use_scratch_state(workdir)
     return workdir
 

@@ -65,6 +65,7 @@ _EXCLUSION_FIXES = {
 _SUMMARY = re.compile(r"(\d+ )?errors? occurred:|\w+ invocation failed in ")
 """The start of the text in which Terragrunt repeats the errors."""
 _Run = Callable[[NativeCommand], ToolResult]
+_Call = Mapping[str, Any]
 
 
 class TerragruntSession:
@@ -117,11 +118,12 @@ class TerragruntSession:
         terragrunt_command = "destroy" if command == "apply" and self._is_destroying else command
         previous_workspace = self._workspace
         relay_settings = {"saved_plan": self._saved_plan_settings()} if command == "apply" else {}
-        result, call = self._call(run, self._command([terragrunt_command, *rest], variables, command, **relay_settings))
+        invocation = self._invocation([terragrunt_command, *rest], variables, command, **relay_settings)
+        result, call = self._run_recorded(run, invocation)
         if command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
             # Terragrunt read a dependency, and failed before `init`. Mocks are often allowed only for `plan`, so
             # request `plan`: Terragrunt runs `init` automatically, and the relay skips the plan itself.
-            result, call = self._call(run, self._command(["plan"], variables, None))
+            result, call = self._run_recorded(run, self._invocation(["plan"], variables, tool_command=None))
         if result.exit_code is None or result.timed_out or result.cancelled:
             return result
         if call is None and result.exit_code == 0:
@@ -136,13 +138,18 @@ class TerragruntSession:
             )
         if command == "plan" and self._workspace != previous_workspace:
             raise _before_any_effect(f"`init` and `plan` use different workspaces; {SAME_WORKSPACE}")
+        return self._tool_result(command, rest, result, call)
+
+    def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
         status = 0 if call is None else call["status"]
         if status is None or status < 0:  # the tool did not finish, or a signal killed it
             return replace(result, exit_code=None, signal=-status if status else None)
         tool_succeeded = status == 0 or (command, status) == ("plan", 2)  # 2 means that the plan has changes
         self._terragrunt_failed = tool_succeeded and result.exit_code not in (0, status)
         if call is not None and command == "plan":
-            self._record_plan(call["arguments"], rest)
+            added = [word for word in call["arguments"] if word not in options]
+            _check_plan_mode(added)
+            self.var_options = _variable_options(added)
         return replace(result, exit_code=1 if self._terragrunt_failed else status)
 
     def check_not_excluded(self, command: str) -> None:
@@ -169,7 +176,7 @@ class TerragruntSession:
 
     def native(self, arguments: Sequence[str], variables: Mapping[str, str]) -> NativeCommand:
         """Build a Terragrunt command for `nyl exec`."""
-        return self._command(arguments, variables, arguments[0])
+        return self._invocation(arguments, variables, arguments[0])
 
     def failure(self, command: str, result: ToolResult) -> TerraformError | None:
         """Return the error of the last command if Terragrunt or a hook caused it, and not the tool."""
@@ -224,20 +231,20 @@ class TerragruntSession:
         self._relay.write_bytes(f"#!/usr/bin/env {_PYTHON}\n".encode() + Path(relay.__file__).read_bytes())
         self._relay.chmod(0o700)
 
-    def _command(
-        self, arguments: Sequence[str], variables: Mapping[str, str], command: str | None, **relay_settings: Any
+    def _invocation(
+        self, arguments: Sequence[str], variables: Mapping[str, str], tool_command: str | None, **relay_settings: Any
     ) -> NativeCommand:
         """Build `terragrunt run -- ARGUMENTS`. The relay runs the tool's `command`, unless that is None."""
         environment = {**self._context.variables, **variables}
         settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
         # The relay recognizes nyl's call by these words. Terragrunt may also run a plain `init` for a dependency.
-        expected = arguments[: 2 if command == "init" else 1]
+        expected = arguments[: 2 if tool_command == "init" else 1]
         added = {
-            relay.SETTINGS: json.dumps({**settings, **relay_settings, "expected": expected, "command": command}),
+            relay.SETTINGS: json.dumps({**settings, **relay_settings, "expected": expected, "command": tool_command}),
             "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._records / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
         }
-        options = [] if command in (None, "init") else ["--no-auto-init"]
+        options = [] if tool_command in (None, "init") else ["--no-auto-init"]
         argv = [
             str(self._relay),
             relay.LAUNCH,
@@ -250,28 +257,17 @@ class TerragruntSession:
         ]
         return NativeCommand(argv, {**variables, **_SETTINGS, **added}, self._directory)
 
-    def _call(self, run: _Run, command: NativeCommand) -> tuple[ToolResult, Mapping[str, Any] | None]:
+    def _run_recorded(self, start: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
         """Run a command, and return its result with the relay's record, or None if Terragrunt never called the tool."""
         file = self._records / relay.CALL
         file.unlink(missing_ok=True)
-        result = run(command)
+        result = start(invocation)
         with suppress(OSError, ValueError):
             call = json.loads(file.read_bytes())
             self.folder = Path(call["directory"])
             self.variables = call["variables"]
             return result, call
         return result, None
-
-    def _record_plan(self, passed: Sequence[str], requested: Sequence[str]) -> None:
-        """Set `var_options` from the arguments that Terragrunt added, and reject those that change the plan's mode."""
-        extra = [word for word in passed if word not in requested]
-        for option in ("destroy", "refresh-only"):
-            if options_in(" ".join(word for word in extra if word.lstrip("-").startswith(option))).get(option):
-                raise TerraformError(f"`extra_arguments` adds -{option} to `plan`; remove it")
-        joined = (
-            f"{word}={value}" if word in ("-var", "-var-file") else word for word, value in pairwise([*extra, ""])
-        )
-        self.var_options = tuple(word for word in joined if word.startswith(("-var=", "-var-file=")))
 
     def _dependency_outputs(self) -> dict[str, Mapping[str, Any]]:
         found = {}
@@ -291,6 +287,19 @@ class TerragruntSession:
         error_starts = "Error: " if self._terragrunt_failed else ERROR_STARTS
         is_repeated = any(line.startswith(error_starts) for line in lines[:end])
         return replace(result, last_lines=tuple(lines[:end] if is_repeated else lines))
+
+
+def _check_plan_mode(added: Sequence[str]) -> None:
+    for option in ("destroy", "refresh-only"):
+        matching = " ".join(word for word in added if word.lstrip("-").startswith(option))
+        is_enabled = options_in(matching).get(option)
+        if is_enabled:
+            raise TerraformError(f"`extra_arguments` adds -{option} to `plan`; remove it")
+
+
+def _variable_options(words: Sequence[str]) -> tuple[str, ...]:
+    joined = (f"{word}={value}" if word in ("-var", "-var-file") else word for word, value in pairwise([*words, ""]))
+    return tuple(word for word in joined if word.startswith(("-var=", "-var-file=")))
 
 
 def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path, command: str) -> Exclusion | None:
