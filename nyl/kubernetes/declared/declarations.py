@@ -1,7 +1,10 @@
-"""Load a project's Kubernetes resources from its documents.
+"""Convert the YAML documents of a project's Kubernetes resources to typed objects, from which manifests are rendered.
 
-Clusters, targets, Argo CD instances and projects are never templated. A DeploymentTarget's document can be read without
-loading other resources.
+    Declarations.of(project)             # all resources
+    declared_target(project, "prod")     # one DeploymentTarget, even if other resources are invalid
+
+Clusters, DeploymentTargets, ArgoCDInstances and AppProjectDefinitions cannot contain templates, and are loaded in full.
+An ApplicationGroup's spec stays unrendered. Of a Release, only the metadata and `spec.inputs` are loaded.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -45,7 +48,7 @@ class Declarations(Struct, frozen=True):
     projects: Mapping[str, AppProjectDefinition]
     groups: Mapping[str, GroupDocument]
     releases: Mapping[str, ReleaseDocument]
-    """Keyed by entry file, relative to the repository root."""
+    """By the path of the file that declares the Release, relative to the repository root."""
     repositories: Mapping[str, GitRepository]
     folder: str = ""
     """The project directory, relative to the repository root."""
@@ -60,7 +63,7 @@ class Declarations(Struct, frozen=True):
 
 
 def collect_declarations(project: Project, problems: Problems) -> Declarations:
-    """Load the valid resources and add errors for the rest to `problems`."""
+    """Load the resources, and add errors to `problems`. An invalid resource is omitted, unless it is a Release."""
     builder = _Builder(project, problems)
     records = project.kubernetes
     return Declarations(
@@ -86,7 +89,10 @@ def target_document(project: Project, name: str) -> tuple[Mapping[str, Any], Loc
 
 
 def written_bindings(document: Mapping[str, Any], source: str) -> Iterator[tuple[str, str, Mapping[str, Any]]]:
-    """Yield the Release key, input name and fields of each binding with a given source, such as `fromUnit`."""
+    """Yield the entries of a target's `spec.releaseInputs` that take their value from `source`, such as `fromUnit`.
+
+    `apps/web: {image: {fromUnit: {unit: build}}}` yields `("apps/web", "image", {"unit": "build"})`.
+    """
     for key, inputs in document["spec"].get("releaseInputs", {}).items():
         for name, raw in inputs.items():
             if source in raw:
@@ -111,7 +117,7 @@ def check_publishable(project: Project, name: str) -> None:
 
 
 def release_document(record: ReleaseRecord, location: Location, line_of: Callable[[str], int]) -> ReleaseDocument:
-    """Build a Release's literal part. `line_of` maps JSON pointers to lines. Raises NYL-RELEASE-INPUTS."""
+    """Load a Release's untemplated fields. `line_of` maps JSON pointers to lines. Raises NYL-RELEASE-INPUTS."""
     try:
         inputs = declare(record.inputs)
     except InvalidDeclarations as invalid:
@@ -152,6 +158,7 @@ class _Builder:
         }
 
     def release(self, record: ReleaseRecord, location: Location) -> ReleaseDocument:
+        """Load a Release. If its inputs are invalid, record the error and return the Release without inputs."""
         try:
             return release_document(record, location, partial(self._project.release_line, location))
         except NylError as error:
@@ -184,7 +191,7 @@ def _parse_cluster(document: _Document, location: Location) -> Cluster:
 
 
 def _template_variable(document: _Document, *, hidden: str) -> _Document:
-    """Return the document for use in templates, without one spec field."""
+    """Return the template variable `cluster` or `target`: the document without the spec field `hidden`."""
     spec = {key: value for key, value in document["spec"].items() if key != hidden}
     return {**document, "metadata": {"labels": {}, **document["metadata"]}, "spec": spec}
 

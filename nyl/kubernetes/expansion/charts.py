@@ -1,7 +1,8 @@
-"""Load charts by reference, and the files of RemoteManifests.
+"""Load the Helm charts and the files of RemoteManifests that a Release needs for rendering.
 
-Files are downloaded over HTTPS, and charts with Helm or Git. A chart's missing dependencies are added in memory, like
-`helm dependency build`.
+For a chart such as `web` 1.2.3 of `https://charts.example.com`, `Charts.chart` asks `Artifacts` for a cached or
+vendored archive. If there is none, `Downloads` fetches it with Helm or Git. The dependencies that the chart lacks are
+then added in memory, like `helm dependency build`. `Charts.remote_file` loads a file likewise, over HTTPS.
 """
 
 import gzip
@@ -50,13 +51,14 @@ from nyl.project.files.paths import local_path
 if TYPE_CHECKING:
     import requests
 
-MOST_BYTES = 32 * 1024 * 1024
+MOST_BYTES = 32 * 1024 * 1024  # the size limit of a RemoteManifest's file
 _TIMEOUT = (10.0, 60.0)
 _MAX_REDIRECTS = 5
 _CHUNK = 1 << 16
 _FILE_SCHEME = "file://"
 _ALIAS_PREFIXES = ("@", "alias:")
 _VERSION_CHECKS = "templates/nyl-dependency-versions.yaml"
+"""A template that nyl adds to a chart, in which Helm checks the version of each added dependency."""
 _PACKAGED = (ChartOrigin.OCI, ChartOrigin.REPOSITORY)
 _Loaded = TypeVar("_Loaded")
 
@@ -149,18 +151,18 @@ class Charts:
 
         def fetch() -> bytes:
             data = self._downloads.file(url, title)
-            _check_digest(data, sha256, title)
+            _check_digest(data, sha256, title)  # before the download is cached
             return data
 
         with locate_errors(location):
             data = self._artifacts.read(manifest_key(url, sha256), fetch)
-            _check_digest(data, sha256, title)
+            _check_digest(data, sha256, title)  # a stored copy has not passed through `fetch`
             return data
 
     def _pull(self, reference: ChartReference, *, unpack: bool = True) -> FoundChart:
         key = f"{CHART}{reference}"
         title = f"the chart {reference}"
-        self._downloads.repositories.check(reference)
+        self._downloads.repositories.check(reference)  # refuses http://, unless nyl.toml allows it
 
         def fetch() -> bytes:
             data = self._downloads.chart(reference, title)
@@ -231,7 +233,7 @@ def _with_dependencies(
     if reference.origin in _PACKAGED or directory.endswith(ARCHIVES):
         return chart
     is_dependency = bool(parents)
-    if is_dependency:
+    if is_dependency:  # `_with_subchart` packages it, so omit the files that `helm package` would omit
         chart = replace(chart, content=_without_ignored(chart.content))
     for declared, locked in _missing_dependencies(chart.content):
         dependency = _dependency_reference(declared, locked, reference, directory)
@@ -240,7 +242,7 @@ def _with_dependencies(
 
 
 def _without_ignored(content: ChartContent) -> ChartContent:
-    """Apply .helmignore, as `helm package` does."""
+    """Remove the files that match .helmignore and the dotfiles in templates/, as `helm package` does."""
     from pathspec import GitIgnoreSpec
 
     lines = content.files.get(".helmignore", b"").decode("utf-8-sig", "replace").splitlines()

@@ -2,10 +2,12 @@
 
     files = ResourceFiles(tree, config, cache)  # lists the files
     records = files.records(kinds, problems)    # a `FileRecord` per file, with the resources that it declares
-    files.unreadable(foreign=False)             # what `records` had to skip
+    files.unreadable(foreign=False)             # what `records` had to skip, such as a mistyped `kind`
 
 A record is cached on disk under the hash of its file, so `records` reads only new and changed files. It has no unit
 specs and only the first line number of each resource. The other methods read the file when those are needed.
+
+A document is *foreign* if its `apiVersion` is not built into nyl. It may be a Kubernetes manifest, or a driver's unit.
 """
 
 import hashlib
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
 SUFFIXES = (".yaml", ".yml", ".json")
 
 ParsedFiles = dict[tuple[str, str, frozenset[str]], "ParsedFile"]
-"""An in-memory cache. Its key is a file's path, its content hash, and the API groups that were parsed."""
+"""An in-memory cache. Its key is a file's path, its content hash, and the API versions that were parsed."""
 
 
 class ResourceFiles:
@@ -44,7 +46,7 @@ class ResourceFiles:
         """The project directory, relative to the repository root; '' is the root."""
         self._tree = tree
         self._parsed_files = {} if parsed_files is None else parsed_files
-        self._api_versions = BUILT_IN_GROUPS
+        self._api_versions = BUILT_IN_GROUPS  # like `kinds.groups()`, whole versions such as `units.gitops.nyl/v1`
         files = tree.files(SUFFIXES)
         excluded = excluded_directories(files, tree.project_folder, config)
         self.identities = {path: files[path] for path in sorted(files) if not path.startswith(excluded)}
@@ -56,13 +58,13 @@ class ResourceFiles:
         self.template_problems = Problems()
         """The errors in the EnvironmentTemplates of the files that were parsed."""
         self._loaded_records: Mapping[str, FileRecord] = {}
-        self._unreadable: dict[bool, tuple[Unreadable, ...]] = {}  # by the argument `foreign`
+        self._unreadable: dict[bool, tuple[Unreadable, ...]] = {}  # the results of `unreadable`, by its argument
 
     def records(self, kinds: UnitKinds, problems: Problems) -> dict[str, FileRecord]:
         """Return each file's record, by path, and add the files' errors to `problems`.
 
-        The files are first parsed for nyl's built-in API groups. A record lists any other `apiVersion` as `foreign`.
-        If an installed driver provides that API version, the file is parsed again to find the driver's units.
+        The files are first parsed for the built-in API versions. If an installed driver provides a file's foreign API
+        version, the file is parsed again to find the driver's units.
         """
         records, invalid = self._load_records(self.identities)
         unknown_versions = {version for record in records.values() for version in record.foreign}
@@ -85,7 +87,7 @@ class ResourceFiles:
         """Return the documents and paths that may declare resources but were skipped. Call `records` first.
 
         These are documents with a mistake in nyl's `apiVersion` or `kind`, Git LFS pointers, submodules and symlinks.
-        `foreign` adds the documents of unknown API groups, which may be units whose driver is missing.
+        With `foreign=True`, the foreign documents are included too, because they may be units whose driver is missing.
         """
         if foreign not in self._unreadable:
             self._unreadable[foreign] = (*self._unreadable_documents(foreign), *self._unreadable_paths())
@@ -98,7 +100,7 @@ class ResourceFiles:
         return (document for document in self._skipped_documents(files) if document.cause is UnreadableCause.ENVELOPE)
 
     def _unreadable_paths(self) -> list[Unreadable]:
-        # The record of a Git LFS pointer has the marker `POINTER` in place of an API version.
+        # For a Git LFS pointer, the record's list of foreign API versions holds a marker instead.
         in_lfs = {
             path: UnreadableCause.LFS for path, record in self._loaded_records.items() if LFS_POINTER in record.foreign
         }
@@ -110,6 +112,7 @@ class ResourceFiles:
         from nyl.project.parsing.envelope_scan import skipped_documents
 
         for path, data in self._tree.read_many(files).items():
+            # Avoid scanning files that are only data. A resource has a `kind`, unless that key is mistyped.
             may_declare_resource = self._loaded_records[path].has_mistyped or b"kind" in data.lower()
             if may_declare_resource:
                 yield from skipped_documents(data, path, self._api_versions)

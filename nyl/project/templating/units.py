@@ -1,4 +1,8 @@
-"""Render an environment's units through the cache, and read the spec fields common to all kinds."""
+"""Render an environment's units: evaluate the templates in their specs, such as `{{ environment.metadata.name }}`.
+
+`render_units` takes each validated spec from the disk cache, or renders it. It then calls `rendered_unit`, which reads
+the fields that all kinds share, such as `dependsOn` and `timeout`. `check_moved_from` checks the renames in the result.
+"""
 
 import hashlib
 import json
@@ -29,8 +33,9 @@ from nyl.project.units import (
 
 _EMPTY: Mapping[str, Any] = {}
 _CACHE_FORMAT = 2
+"""Part of the cache's version, so increasing it invalidates the cached specs."""
 _SpecAndWarnings = tuple[Mapping[str, Any] | None, tuple[ValueProblem, ...]]
-"""A rendered spec and its warnings."""
+"""The spec is None if it is empty after rendering."""
 
 
 class Rendering(Struct, frozen=True):
@@ -130,6 +135,7 @@ def _cached_specs(
     keys = {}
     for document in documents:
         kind = kinds[document.api_version, document.kind]
+        # A spec without templates is the same in every environment, so they share its cache entry.
         variables = environment_digest if document.templated else "-"
         keys[document.name] = f"{document.spec_digest}:{variables}:{kind.digest}"
     cached = table.get_many(keys.values())
@@ -190,7 +196,7 @@ def approval_policy(spec: Mapping[str, Any]) -> ApprovalPolicy | None:
     value = spec.get("approval")
     if value is None:
         return None
-    if isinstance(value, str):
+    if isinstance(value, str):  # the short form, `approval: manual`
         return ApprovalPolicy()
     binding = ApprovalBinding(value.get("bind", "key"))
     return ApprovalPolicy(binding, value.get("requireDigest", False), value.get("when") == "destructive")
@@ -203,7 +209,7 @@ def _timeout(value: str) -> timedelta:
 
 
 def check_moved_from(units: Mapping[str, RenderedUnit]) -> Iterator[NylError]:
-    """Yield NYL-MOVE-INVALID for each `movedFrom` that is ambiguous regardless of the state."""
+    """Yield NYL-MOVE-INVALID for each `movedFrom` that has the name of a declared unit, or is used twice."""
     successors: dict[str, RenderedUnit] = {}
     moves = [(unit, old) for _, unit in sorted(units.items()) for old in unit.former_names]
     for unit, old in moves:

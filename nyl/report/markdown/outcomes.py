@@ -86,7 +86,7 @@ _UNCHANGED = frozenset({Action.NONE, Result.CURRENT, Result.RETAINED, Finding.CL
 RUNNING = frozenset(
     {Action.EXECUTE, Result.EXECUTED, Result.RECOVERED, Result.IMPORTED, UnitState.READY, UnitState.RUNNING}
 )
-"""The verdicts of units that run without a problem. A long report can collapse these units."""
+"""The verdicts of units that will run, are running or have run without a problem. A long report can fold them."""
 _DELETIONS = frozenset({Action.TEARDOWN, Action.RETAIN, Action.RELEASE, Result.PENDING_TEARDOWN, Result.TEARING_DOWN})
 _EFFECTS = {
     LeavingEffect.TEARDOWN: Action.TEARDOWN,
@@ -130,7 +130,7 @@ class Outcome(Struct, frozen=True, dict=True):
 
     @cached_property
     def unchanged(self) -> tuple[UnitReport, ...]:
-        """Units that are neither leaving nor changed."""
+        """Units that stay and have no work, including those that a drift check skipped."""
         return _sorted(unit for unit in self._staying if _category(unit) in _UNCHANGED)
 
     @property
@@ -156,7 +156,11 @@ class Outcome(Struct, frozen=True, dict=True):
         return {unit.verdict for unit in self.section.units} == {Finding.UNVERIFIED}
 
     def leaving_words(self, unit: UnitReport) -> str:
-        """Return the words that count a leaving unit. A plan has `leaving`, whether or not the unit is torn down."""
+        """Return the words after a leaving unit's count in the headline.
+
+        A plan says `2 leaving` for units that leave the environment, whether it tears them down or retains them. A run
+        reports the result, such as `2 removed`.
+        """
         if is_denied(unit):
             return _COUNT_LABELS[_DENIED]
         if isinstance(unit.verdict, Action) and unit.unit in self._leaving_names:
@@ -219,6 +223,7 @@ def change_summary(unit: UnitReport) -> str:
         return "**not planned**"
     if unit.resources:
         return _resource_counts(unit.resources) + provisional_label(unit)
+    # A waiting unit whose inputs will not change may still be expected to stop after its producers have run.
     is_expected_to_stop = unit.forecast is not None and unit.forecast.stop is not None
     stops_before_plan = stays_current(unit) and is_expected_to_stop
     if unit.changes is None or stops_before_plan:
@@ -304,7 +309,7 @@ def _headline_without_changes(outcomes: Sequence[Outcome]) -> str:
 def _resource_counts(changes: Sequence[ResourceChange]) -> str:
     totals = Counter(change.action for change in changes if not change.is_kept)
     counts = [label.format(totals[action]) for action, label in _RESOURCE_LABELS.items() if totals[action]]
-    if kept := sum(change.is_kept for change in changes):
+    if kept := sum(change.is_kept for change in changes):  # Argo CD is set to keep these objects
         counts.append(f"{kept} to keep")
     return ", ".join(counts)
 
@@ -314,6 +319,6 @@ def _sorted(units: Iterable[UnitReport]) -> tuple[UnitReport, ...]:
 
 
 def _sort_key(unit: UnitReport) -> int:
-    """Return the sort key. A unit that is only renamed, or left to a newer commit, usually sorts by its verdict."""
+    """Return the unit's place in headline order. Only waiting units and those with policies sort by category."""
     sorts_by_category = unit.may_run or unit.policies
     return _ORDER[_category(unit) if sorts_by_category else unit.verdict]

@@ -10,6 +10,8 @@ other files with their digests, and records the unit that owns them. The driver 
 
 A target's "neighbours" are the other targets that share its cluster or its Argo CD. A change is checked against them,
 so that it does not delete or take over their objects.
+
+`context.source` is the project at the unit's source commit. It renders the tree and opens the branches.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -265,6 +267,7 @@ class _Publication:
         """Try to publish once. Raises NYL-PUBLISH-OUTPACED if another writer pushes first."""
         if not self._reads_inputs_from_branch:
             # The tree does not depend on the branch, so render it before taking the lock. `_render` keeps the result.
+            # `peek_publication` returns the tree only if it is quickly available, while `open_publication` fetches it.
             publication = self._target.publication
             reuse = _reusable_tree(self._context.receipt, lambda: self._source.peek_publication(publication))
             self._render(lambda: self._source.open_publication(publication), reuse)
@@ -297,12 +300,12 @@ class _Publication:
 
     def _warn_if_moved(self, change: _Change, artifact: Mapping[str, Any], before: Mapping[str, Any] | None) -> None:
         """Warn if the new `tree` artifact has another location than the previous one, `before`."""
-        former = former_place(artifact, before)
+        former = former_place(artifact, before)  # None if the repository, branch and directory are the same
         # If the new location already had the previous index, the tree has not moved. Only the repository's URL is new.
         if former is not None and before and before.get("indexDigest") != index_digest(change.branch):
             message = f"The tree is now published to {change.update.place}. The previous tree remains in {former}."
             self._context.warn(message, "delete the previous tree from its branch when it is no longer deployed")
-        elif url := former_url(artifact, before):
+        elif url := former_url(artifact, before):  # the previous repository, if it differs
             message = f"The Applications now read from {artifact['repository']}, but Argo CD still reads {url}."
             self._context.warn(message, "apply the catalog Application again, from the published tree")
 
@@ -323,9 +326,9 @@ class _Publication:
         changed = self._changed_inputs(rendering)
         if changed is not None:
             return retryable_failure(changed)
-        conflict = refused_owner(branch, owner, self._source)
+        conflict = refused_owner(branch, owner, self._source)  # another unit owns the tree
         if conflict is None:
-            conflict = refused_project(self._target, branch, owner, self._source)
+            conflict = refused_project(self._target, branch, owner, self._source)  # another project published it
         if conflict is not None:
             return conflict
         update = published_update(rendering.tree, branch, owner)

@@ -5,6 +5,8 @@ parent Application in the app-of-apps pattern, then prunes them. In a preview, a
 
 In the wrong cluster, the Applications would appear to be deleted already. A teardown therefore calls `check_cluster`
 first, and then `await_removal`. The teardown of a preview needs only `await_preview_removal`.
+
+`kubectl.cluster` is the kubeconfig context. `kubectl.context` is the unit's `ExecutionContext`, which shows progress.
 """
 
 from collections.abc import Collection, Iterable, Sequence

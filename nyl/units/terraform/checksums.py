@@ -132,6 +132,7 @@ def _save_archives(links: Path, entries: list[LockedProvider], archives: Path) -
             name = f"{_digest(link.open('rb'))}.zip"
             if name in wanted:
                 archives.mkdir(mode=0o700, exist_ok=True)
+                # A move to another file system is a copy, so the archive gets its name only once it is complete.
                 draft = Path(shutil.move(link, archives / "draft"))
                 draft.replace(archives / name)
 

@@ -30,7 +30,10 @@ _VALUE_DIGEST_LENGTH = 16
 
 
 class ValueHasher(Struct, frozen=True):
-    """Hashes planned values, as in `{"aws_instance.web": {"/size": HASH, "/id": "unknown"}}`."""
+    """Hashes planned values, as in `{"aws_instance.web": {"/size": HASH, "/id": UNKNOWN_VALUE}}`.
+
+    In place of a hash, an unknown attribute has the string `UNKNOWN_VALUE`, and a removed one has `NO_VALUE`.
+    """
 
     key: str
     """The unit's execution key. It is hashed in place of a sensitive value, which redaction has removed."""
@@ -96,7 +99,7 @@ def redact(value: Any, unknown: Any, sensitive: Any) -> Any:
     if isinstance(value, dict) or isinstance(unknown, dict) or isinstance(sensitive, dict):
         values, unknowns, sensitives = (tree if isinstance(tree, dict) else {} for tree in (value, unknown, sensitive))
         names = values | unknowns  # an unknown attribute is missing from `value`
-        if not names and value != {}:
+        if not names and value != {}:  # only the other trees are objects, as in redact(None, {}, {}), which is None
             return value
         return {name: redact(values.get(name), unknowns.get(name), sensitives.get(name)) for name in names}
     if isinstance(value, list) or isinstance(unknown, list):

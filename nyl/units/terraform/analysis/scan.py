@@ -4,6 +4,12 @@
 `source_dir = "../lambda"`. They become inputs of the unit, so that editing one runs the unit again. An input that nyl
 cannot track, such as a remote module on a branch, produces a warning.
 
+A `FileReads` collects the results while the expressions are evaluated:
+
+    file("policy.json")         adds the file to `reads.required`
+    source_dir = "../lambda"    may be a path, so `reads.mention` adds the files under it to `reads.possible`
+    file(var.unknown)           could read any file, so its location is added to `reads.unbounded`
+
 In evaluated strings, `ANY` stands for unknown text, and `CLONE` for the absolute path of the repository root.
 """
 
@@ -27,7 +33,7 @@ from nyl.units.terraform.analysis.values import ANY, CLONE, Choice, Value, eithe
 _MAX_NAMES = 5
 _COMMAND_ARGUMENTS = ("command", "commands", "program", "interpreter", "args", "working_dir")
 _UNREAD_ARGUMENTS = ("description", "tags", "output_path", "destination", "inline")
-"""Arguments whose paths the tool does not read."""
+"""Arguments that may contain a path, which Terraform does not read."""
 _PATH_ARGUMENT = re.compile(
     r"(^|_)(dir|directory|folder|root|path|file|filename|dockerfile|source|chart|context|script)s?$"
 )
@@ -50,7 +56,11 @@ _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
 
 
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
-    """Return a root module's inputs. `unused` has the unit's declared files that the module certainly does not read."""
+    """Return a root module's inputs. `unused` has the declared files that the module certainly does not read.
+
+    The `declared` files are all that `spec.files` selects, by default those in the module's directory. The `listed`
+    files come only from the entries that select no module, such as `policies/*.json`.
+    """
     root = request.root
     declared = frozenset(request.declared)
     reads = FileReads(tree, root, request.program, frozenset(request.listed))
@@ -96,13 +106,13 @@ def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence
 
 
 def _workspace(module: Module, variables: RecordingVariables) -> Value:
-    """Return `terraform.workspace`. With the `cloud` and `remote` backends, it may differ from the selected name."""
+    """Evaluate `terraform.workspace`: the selected name, which the backends `cloud` and `remote` may replace."""
     can_rename = module.backend is not None and module.backend.name in ("cloud", "remote")
     return either([variables.workspace(), ANY]) if can_rename else variables.workspace()
 
 
 def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
-    """Return the calls of remote modules that can change without a commit, by name."""
+    """Return the calls of unpinned remote modules, by name. Their source can *move*, like a branch."""
     unpinned: dict[str, Location] = {}
     for scope in scopes:
         for call in scope.module.of_type("module"):
@@ -195,8 +205,9 @@ def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: 
             if name in LOCAL_PATH_ARGUMENTS and value.startswith(ANY):
                 reads.unbounded.add(block.location)
             elif name in LOCAL_PATH_ARGUMENTS and _is_archive(block):
-                reads.archived.add((block.location, value))
+                reads.archived.add((block.location, value))  # for `_built_archive_warnings`
             for path in _paths(name, value):
+                # With `narrow`, only the `listed` files among the matches are added, if there are any.
                 reads.mention(path, narrow=name in _COMMAND_ARGUMENTS or ANY in path)
 
 

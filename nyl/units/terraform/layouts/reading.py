@@ -2,6 +2,9 @@
 
 Call `read_root` for each root module, and pass the results to `read_layout`. It adds the projects of `atlantis.yaml`
 and the *argument files*: those that could be passed with `-var-file` or `-backend-config`.
+
+For example, `app/main.tf` with `app/dev.tfvars` and `app/prod.tfvars` is a `Layout` of one root module and two argument
+files. Where the files leave something open, the layout has a `question`, which `nyl discover` reports to the user.
 """
 
 import re
@@ -34,7 +37,11 @@ _ENVIRONMENT_INPUTS = ("env", "environment", "stage", "env_name", "environment_n
 
 
 def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[RootFacts]) -> Layout:
-    """Read the argument files and Atlantis projects. `roles` classifies every module directory, not only `roots`."""
+    """Read the argument files and Atlantis projects. `roles` classifies every module directory, not only `roots`.
+
+    The result's `unlisted` is the question to ask about each module without an Atlantis project. If `atlantis.yaml`
+    cannot be read, that applies to every module.
+    """
     names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _may_be_argument_file(path)}
     files = _argument_files(tree, roles, roots, names_by_path)
     atlantis_file = next(filter(tree.is_file, atlantis.FILE_NAMES), None)
@@ -60,6 +67,7 @@ def read_root(tree: SourceTree, directory: str) -> RootFacts:
     """Read the declarations of a root module."""
     root = RootModule(tree, directory, program="tofu", spec={})
     settings = root.backend_settings
+    # These values may contain the environment's name, as in `key = "prod/app.tfstate"`.
     environment_hints = [*map(root.variable, _ENVIRONMENT_INPUTS), *map(settings.get, ("key", "prefix"))]
     has_backend = root.module.backend is not None
     return RootFacts(
@@ -67,6 +75,7 @@ def read_root(tree: SourceTree, directory: str) -> RootFacts:
         variables=frozenset(root.module.variables),
         required=frozenset(root.unset_variables),
         has_backend=has_backend,
+        # `root.state` is the location of Terraform's state, or None if that is unknown.
         is_backend_complete=not has_backend or (root.state is not None and bool(settings)),
         has_computed_backend=root.has_computed_backend,
         hints=tuple(hint for hint in environment_hints if isinstance(hint, str)),
@@ -79,7 +88,10 @@ def _argument_files(
     roots: Sequence[RootFacts],
     names_by_path: Mapping[str, frozenset[str] | None],
 ) -> list[ArgumentFile]:
-    """Describe the candidates, except examples and the files that Terraform loads automatically."""
+    """Select the argument files in `names_by_path`, except examples and the files that Terraform loads automatically.
+
+    A file such as `prod.hcl` counts only if it sets a name. A `.tfvars` file counts even if it is empty or unusable.
+    """
     automatic = {path for directory in roles for path in automatic_var_files(tree, directory)}
     modules = {directory for directory, role in roles.items() if role is not Role.EMPTY}
     above_roots = {parent for root in roots for parent in ancestor_directories(root.directory)}
@@ -104,7 +116,7 @@ def _names_set_by(tree: SourceTree, path: str) -> frozenset[str] | None:
     """Return the variables or backend arguments that a file sets, or None if a unit cannot use the file."""
     if _UNSUPPORTED_IN_PATH.search(path) or not path.isprintable():
         return None
-    settings = read_backend_files(tree, [path])
+    settings = read_backend_files(tree, [path])  # also reads variable files, and returns None for invalid syntax
     return None if settings is None else frozenset(settings)
 
 
