@@ -303,10 +303,10 @@ class UnitContext:
     def claim(self, resources: Mapping[str, str]) -> Failed | None:
         """Report the resources that the unit is about to use. Text that contains a secret is stored as its digest."""
 
-        def public(text: str) -> str:
+        def storable(text: str) -> str:
             return digest(text) if self.masker.reveals(text) else str(text)
 
-        claims = {public(name): public(instance) for name, instance in resources.items()}
+        claims = {storable(name): storable(instance) for name, instance in resources.items()}
         return self.check_claims(claims) if self.check_claims else None
 
     def warn(self, message: str, fix: str) -> None:
@@ -397,7 +397,9 @@ def reset_checkout(context: ExecutionContext) -> Failed | None:
     try:
         context.start_over()
     except (NylError, OSError) as error:
-        return Failed(FailureCategory.START, True, f"the checkout could not be reset after planning: {error}")
+        return Failed(
+            FailureCategory.START, retryable=True, message=f"the checkout could not be reset after planning: {error}"
+        )
     return None
 
 
@@ -410,7 +412,7 @@ def keep(left: Path, place: Path) -> None:
     """Copy the file `left` to a new file `place` that only this user can read, and sync it to disk. Raises OSError."""
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     place.touch(mode=0o600, exist_ok=False)
-    with place.open("wb") as file, left.open("rb") as source:
-        shutil.copyfileobj(source, file)
+    with place.open("wb") as file, left.open("rb") as original:
+        shutil.copyfileobj(original, file)
         file.flush()
         os.fsync(file.fileno())

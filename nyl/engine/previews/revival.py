@@ -40,15 +40,14 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
     for name, document in snapshot.desired.items():
         if document.lifecycle is not LifecycleState.DELETING or document.deletion is None:
             continue
+        has_teardown_started = is_in_progress(document)
         is_requested_or_started = is_permitted(document)
-        if name in declared and is_in_progress(document):
+        if name in declared and has_teardown_started:
             # The teardown has started but not finished, so the unit must run again.
-            before = snapshot.observed.get(name)
-            desired[name] = _must_run_again(mark_active(document), before)
-            if before is not None:
-                has_other_records = bool(before.receipt or before.repair or before.claims)
-                # None deletes the observed document.
-                observed[name] = replace(before, condition=None, teardown=None) if has_other_records else None
+            records = snapshot.observed.get(name)
+            desired[name] = _must_run_again(mark_active(document), records)
+            if records is not None:
+                observed[name] = _without_teardown_records(records)
         elif name in declared and document.deletion.reason is DeletionReason.DECOMMISSION:
             # A removal of the whole preview has not reached this unit.
             desired[name] = mark_active(document)
@@ -94,7 +93,6 @@ def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, Rendered
         if not _is_command_with_teardown(document, observed) or document.hold or name in renamed:
             continue
         new_claims = declared_claims.get(name, {})
-        # Claims map resource names to instance IDs. `ABSENT` is the empty ID, so only the names are compared.
         dropped = {resource: ABSENT for resource in script_claims(document, observed) if resource not in new_claims}
         if not dropped:
             continue
@@ -115,6 +113,12 @@ def request_claim_teardowns(snapshot: StateSnapshot, names: Set[str], request: T
         if not is_requested_or_started:
             desired[name] = replace(document, lifecycle=LifecycleState.DELETING, deletion=deletion)
     return DraftTransition(desired=desired)
+
+
+def _without_teardown_records(observed: ObservedUnit) -> ObservedUnit | None:
+    """Forget the teardown's condition and saved progress. Return None, to delete the document, if nothing remains."""
+    has_other_records = bool(observed.receipt or observed.repair or observed.claims)
+    return replace(observed, condition=None, teardown=None) if has_other_records else None
 
 
 def _is_command_with_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> bool:

@@ -72,7 +72,7 @@ def kubernetes_problems(project: Project, own_url: str | None, tree: WholeTree |
         problems.add(error)
     for target in declarations.targets.values():
         validator.check(target)
-    catalogs = _Catalogs(validator.applications, validator.projects, list(declarations.clusters.values()))
+    catalogs = _Catalogs(validator.applications, validator.app_projects, list(declarations.clusters.values()))
     conflicts = catalogs.errors()
     for error in conflicts:
         problems.add(error)
@@ -117,7 +117,7 @@ class _Catalogs(Struct, frozen=True):
 
 
 class _TargetValidator:
-    """Adds errors to `problems`, and collects `warnings`, `applications` and `projects`."""
+    """Adds errors to `problems`, and collects `warnings`, `applications` and `app_projects`."""
 
     def __init__(
         self,
@@ -128,14 +128,14 @@ class _TargetValidator:
         tree: WholeTree | None,
     ) -> None:
         self._tree = tree
-        self._project = project
+        self._nyl_project = project
         self._declarations = declarations
         self._own_url = own_url
         self._problems = problems
         self._declarations_valid = not len(problems)
         self.warnings: list[Diagnostic] = []
         self.applications: list[NamedApplication] = []
-        self.projects: list[TargetProject] = []
+        self.app_projects: list[TargetProject] = []
 
     def check(self, target: DeploymentTarget) -> None:
         try:
@@ -154,7 +154,7 @@ class _TargetValidator:
         if target.is_template:
             return
         enabled = (group for group in groups.values() if group.enabled)
-        self.projects += target_projects(self._declarations, effective, enabled, self._own_url, self._problems)
+        self.app_projects += target_projects(self._declarations, effective, enabled, self._own_url, self._problems)
         self.applications += named_applications(effective, releases.values(), self._problems)
         if len(self._problems) == problems_before:
             self._check_permissions(effective, releases.values())
@@ -166,7 +166,7 @@ class _TargetValidator:
         """
         context = _catalog_context(self._declarations, target, self._own_url)
         names = ApplicationNames(target.context)
-        catalog = [project.manifest for project in self.projects if project.target == target.name]
+        catalog = [each.manifest for each in self.app_projects if each.target == target.name]
         for release in releases:
             name = names.of(release.group, release.document)
             catalog.append(application(context, release.group, release.document, name, release.destination or ""))
@@ -196,7 +196,7 @@ class _TargetValidator:
         """Check the target's `spec.releaseInputs`, whose entries bind each Release's inputs to their sources."""
         folders = {release_folder(release.group.output_path, release.document.name) for release in releases.values()}
         repositories = self._declarations.repositories
-        context = BindingContext.within(self._project, target.target, repositories, folders, self._own_url)
+        context = BindingContext.within(self._nyl_project, target.target, repositories, folders, self._own_url)
         skipped_groups = {name for name, group in groups.items() if group.source.is_remote or not group.enabled}
         documents = {address: release.document for address, release in releases.items()}
         check_statically(context, documents, skipped_groups, self._problems)

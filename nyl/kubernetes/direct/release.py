@@ -117,20 +117,20 @@ def render_release(
     if target is None:
         return _IsolatedRenderer(session, source).render(_inputs_without_bindings(source, choice))
 
-    direct = DirectTarget.of(session, target, source)
+    direct_target = DirectTarget.of(session, target, source)
     is_plain_manifest = not source.bundle.has_release
     if choice.defaults_only or is_plain_manifest:
-        renderer = _IsolatedRenderer(session, source, direct, direct.only_group())
+        renderer = _IsolatedRenderer(session, source, direct_target, direct_target.only_group())
         return renderer.render(_inputs_without_bindings(source, choice))
 
-    group = direct.group(choice.group)
-    if choice.is_published and direct.publishes(group):
+    group = direct_target.group(choice.group)
+    if choice.is_published and direct_target.publishes(group):
         return _extract_from_target(session, source, target, group, open_state)
 
     # The target does not publish the Release with these inputs or in this group, but the group's bindings still apply.
-    inputs = direct.inputs(group, choice.overrides, open_state)
+    inputs = direct_target.inputs(group, choice.overrides, open_state)
     values = inputs.values(ReleaseAddress(group.name, source.document.name)) if source.document.inputs else None
-    return _IsolatedRenderer(session, source, direct, group).render(values, inputs.warnings)
+    return _IsolatedRenderer(session, source, direct_target, group).render(values, inputs.warnings)
 
 
 def project_source(session: RenderSession, file: str, allow_plain: bool = False) -> DirectSource:
@@ -178,7 +178,8 @@ def _plain_bundle(tree: WholeTree, file: str) -> BundleSource | None:
     content = tree.read_many([file])[file]
     if not has_objects(content) or any(map(is_release, split_documents(decode(content, file)))):
         return None
-    return BundleSource(tree, ReleaseDocument(file, None, {}, Location(file), 0), has_release=False)
+    placeholder = ReleaseDocument(name=file, namespace=None, inputs={}, location=Location(file), index=0)
+    return BundleSource(tree, placeholder, has_release=False)
 
 
 def _missing_release_error(tree: WholeTree, file: str, known: Sequence[str] = ()) -> NylError:
@@ -224,7 +225,8 @@ class DirectTarget(Struct, frozen=True):
     def group(self, chosen: str | None) -> ApplicationGroup:
         """Return the group `chosen`, or else the only group that contains the file. Raises NYL-INPUT-BINDING."""
         file = self.source.bundle.entry_file
-        return self.groups[binding_group(self.target.target, self.groups, self.containing, file, chosen)]
+        declared_target = self.target.target
+        return self.groups[binding_group(declared_target, self.groups, self.containing, file, chosen)]
 
     def only_group(self) -> ApplicationGroup | None:
         """Return the group that contains the file, or None if there are none or several."""
@@ -245,7 +247,14 @@ class DirectTarget(Struct, frozen=True):
         release = GroupRelease(group, document)
         remote = RemoteReleases(self.session)
         # Bindings are resolved in the context of a TargetPlan, so build one that contains only this Release.
-        plan = TargetPlan(self.session, self.target, {group.name: group}, frozenset(), {address: release}, remote)
+        plan = TargetPlan(
+            self.session,
+            self.target,
+            groups={group.name: group},
+            disabled=frozenset(),
+            releases={address: release},
+            remote=remote,
+        )
         sources = input_sources(self.session, open_state)
         return resolve_release(plan.binding_context, address, document, overrides, sources)
 
@@ -302,9 +311,9 @@ class _IsolatedRenderer(Struct, frozen=True):
 
     def _job(self, inputs: Mapping[str, Any] | None) -> ReleaseJob:
         document = self.source.document
-        target = self.target.target if self.target else None
-        cluster = target.cluster if target else None
-        variables = target.context if target else {"values": {}}
+        effective = self.target.target if self.target else None
+        cluster = effective.cluster if effective else None
+        variables = effective.context if effective else {"values": {}}
         group_name = self.group.name if self.group else ""
         group_namespace = self.group.destination_namespace if self.group else None
         return ReleaseJob(
@@ -315,7 +324,7 @@ class _IsolatedRenderer(Struct, frozen=True):
             destination=group_namespace or document.namespace,
             kube_version=cluster.kube_version if cluster else None,
             api_versions=cluster.api_versions if cluster else (),
-            is_scoped=target is not None,
+            is_scoped=effective is not None,
             cluster=cluster.name if cluster else None,
         )
 

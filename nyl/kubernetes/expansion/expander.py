@@ -147,13 +147,14 @@ class Expander:
             }
             dependencies.tools.update(*map(_required_tools, uses.values()))
             level = self._next_level(level, jobs, dependencies)
-        objects = tuple(item.manifest for item in level)
-        sources = dict(sorted(dependencies.sources.items()))
-        artifacts = dict(sorted(dependencies.artifacts.items()))
-        warnings = tuple({warning.message: warning for warning in dependencies.warnings}.values())
-        tools = tuple(sorted(dependencies.tools))
         return ExpandedRelease(
-            objects, sources, frozenset(dependencies.folders), artifacts, warnings, dependencies.links, tools
+            manifests=tuple(item.manifest for item in level),
+            sources=dict(sorted(dependencies.sources.items())),
+            folders=frozenset(dependencies.folders),
+            artifacts=dict(sorted(dependencies.artifacts.items())),
+            warnings=tuple({warning.message: warning for warning in dependencies.warnings}.values()),
+            links=dependencies.links,
+            tools=tuple(sorted(dependencies.tools)),
         )
 
     def _find_expandable(self, level: Sequence[_Item], aliases: Mapping[str, str]) -> dict[int, Use]:
@@ -210,58 +211,60 @@ class Expander:
             return apply_patches(objects, use.patches, parent.namespace or context.namespace, self._kustomize)
 
     def _expand_kustomization(self, manifest: Manifest, use: KustomizeUse, context: ExpansionContext) -> _Expansion:
-        build = self._new_kustomize_input()  # Collects the files that `kustomize build` needs.
+        build_input = self._new_kustomize_input()  # Collects the files that `kustomize build` needs.
         warnings: list[Diagnostic] = []
 
         def pull(reference: ChartReference) -> ChartContent:
             chart = self._charts.chart(reference, context.project, manifest.location)
-            build.artifacts.update(chart.artifacts)
+            build_input.artifacts.update(chart.artifacts)
             return chart.content
 
-        call = _default_call(manifest, use.title, context)
+        default_call = _default_call(manifest, use.title, context)
         # nyl itself downloads and renders the kustomization's `helmCharts`.
-        charts = KustomizeCharts(call, pull, partial(self._render, warnings=warnings))
+        helm_charts = KustomizeCharts(default_call, pull, partial(self._render, warnings=warnings))
         with locate_errors(manifest.location):
-            directory = build.add(use.path, context.project.files, context.project.folder)
+            directory = build_input.add(use.path, context.project.files, context.project.folder)
             if context.only_inputs:
-                return self._kustomization_inputs(manifest, use, build, context)
+                return self._kustomization_inputs(manifest, use, build_input, context)
             try:
-                first = self._kustomize.build(build.files, directory, charts)
+                first_output = self._kustomize.build(build_input.files, directory, helm_charts)
             except ValueError as error:
                 fix = "run `kustomize build` to reproduce the error, and check that Git does not ignore a needed file"
                 raise NylError(Code.KUSTOMIZE_FAILED, f"{use.title}: cannot build {use.path}: {error}", fix) from None
         # Omit each URL's query, which can contain an access token.
-        for url in sorted(unpinned.partition("?")[0] for unpinned in build.unpinned_urls):
+        for url in sorted(unpinned.partition("?")[0] for unpinned in build_input.unpinned_urls):
             warnings.append(
                 manifest.warning(f"{use.title} uses {url} without a digest", "commit the file, or use a RemoteManifest")
             )
         parent = _with_provenance(manifest, f"{use.title} ({use.path})")
-        # If a chart renders differently each time, `charts.variants` has the builds with its other outputs.
+        # If a chart renders differently each time, `helm_charts.variants` has the builds with its other outputs.
         renders = [
             self._patch(helm_manifests(output, parent, use.title), manifest, use, context)
-            for output in (first, *charts.variants)
+            for output in (first_output, *helm_charts.variants)
         ]
-        chart_to_report = next((chart for chart, outputs in charts.renders if len(outputs) > 1), call)
-        objects = stable_objects(chart_to_report, renders, warnings)
+        varying_charts = (chart for chart, outputs in helm_charts.renders if len(outputs) > 1)
+        chart_for_messages = next(varying_charts, default_call)
+        objects = stable_objects(chart_for_messages, renders, warnings)
         return replace(
-            _kustomize_dependencies(use, build),
+            _kustomize_dependencies(use, build_input),
             manifests=objects,
             warnings=warnings,
-            includes_charts=bool(charts.renders),
+            includes_charts=bool(helm_charts.renders),
         )
 
     def _kustomization_inputs(
-        self, manifest: Manifest, use: KustomizeUse, build: KustomizeInput, context: ExpansionContext
+        self, manifest: Manifest, use: KustomizeUse, build_input: KustomizeInput, context: ExpansionContext
     ) -> _Expansion:
-        for declared in build.charts:
+        for declared in build_input.charts:
             if not declared.is_pulled:
                 continue
             # The declared version may not exist, because a patch can replace it. If the chart is then missing from the
             # dependencies, the caller renders the Release, which reports any real error.
             with suppress(NylError):
                 reference = chart_reference(declared.repository, declared.name, declared.version)
-                build.artifacts.update(self._charts.inputs(reference, context.project, manifest.location).artifacts)
-        return replace(_kustomize_dependencies(use, build), includes_charts=bool(build.charts))
+                chart = self._charts.inputs(reference, context.project, manifest.location)
+                build_input.artifacts.update(chart.artifacts)
+        return replace(_kustomize_dependencies(use, build_input), includes_charts=bool(build_input.charts))
 
     def _chart_inputs(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> _Expansion:
         chart = self._charts.inputs(use.reference, context.project, manifest.location)
@@ -272,7 +275,14 @@ class Expander:
         with locate_errors(manifest.location):
             # Reading the files records them in `reader`.
             list(read_value_files(lenient, chart, reader, context.project.folder, manifest.location))
-        return _Expansion(use.title, (), reader.sources, chart.folders, chart.artifacts, links=reader.links)
+        return _Expansion(
+            use.title,
+            manifests=(),
+            sources=reader.sources,
+            folders=chart.folders,
+            artifacts=chart.artifacts,
+            links=reader.links,
+        )
 
     def _expand_chart(self, manifest: Manifest, use: ChartUse, context: ExpansionContext) -> _Expansion:
         chart = self._charts.chart(use.reference, context.project, manifest.location)
@@ -298,7 +308,15 @@ class Expander:
         ]
         # `stable_objects` rejects a chart whose renders still differ after patching.
         objects = without_repeated_crds(stable_objects(call, renders, warnings))
-        return _Expansion(use.title, objects, reader.sources, chart.folders, chart.artifacts, warnings, reader.links)
+        return _Expansion(
+            use.title,
+            manifests=objects,
+            sources=reader.sources,
+            folders=chart.folders,
+            artifacts=chart.artifacts,
+            warnings=warnings,
+            links=reader.links,
+        )
 
     def _render(self, call: ChartCall, warnings: list[Diagnostic]) -> list[bytes]:
         """Return a chart's output, followed by the repeat renders that differ from it."""
@@ -310,7 +328,7 @@ class Expander:
         data = self._charts.remote_file(use.url, use.sha256, manifest.location)
         artifacts = {manifest_key(use.url, use.sha256): use.sha256}
         if context.only_inputs:
-            return _Expansion(use.title, (), artifacts=artifacts)
+            return _Expansion(use.title, manifests=(), artifacts=artifacts)
         parent = _with_provenance(manifest, f"{use.title} ({use.url})")
         warnings: list[Diagnostic] = []
         objects = self._patch(remote_manifests(data, parent, use.title, warnings), manifest, use, context)
@@ -322,8 +340,15 @@ def _with_provenance(manifest: Manifest, step: str) -> Manifest:
     return replace(manifest, provenance=(*manifest.provenance, step))
 
 
-def _kustomize_dependencies(use: KustomizeUse, build: KustomizeInput) -> _Expansion:
-    return _Expansion(use.title, (), build.sources, frozenset(build.folders), build.artifacts, links=build.links)
+def _kustomize_dependencies(use: KustomizeUse, build_input: KustomizeInput) -> _Expansion:
+    return _Expansion(
+        use.title,
+        manifests=(),
+        sources=build_input.sources,
+        folders=frozenset(build_input.folders),
+        artifacts=build_input.artifacts,
+        links=build_input.links,
+    )
 
 
 def _required_tools(use: Use) -> set[str]:

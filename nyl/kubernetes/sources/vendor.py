@@ -298,14 +298,16 @@ class CapturedTree:
             for folder in _parents(path):
                 # Prefer a parent directory's archive, even one that is stored but not yet loaded. That way, it does not
                 # matter whether the file or the directory is accessed first.
-                is_loaded = folder in self._directory_archives
-                if is_loaded or self._artifacts.digest(f"{TREE}{self._url_and_commit}/{folder}") is not None:
+                if folder in self._directory_archives or self._has_stored_archive(folder):
                     return self._load_directory(folder).get(path)
             if path not in self._file_archives:
                 self._file_archives[path] = self._capture(
                     f"{FILE}{self._url_and_commit}/{path}", lambda: self._pack_file(path)
                 )
             return self._file_archives[path].get(path)
+
+    def _has_stored_archive(self, folder: str) -> bool:
+        return self._artifacts.digest(f"{TREE}{self._url_and_commit}/{folder}") is not None
 
     def _load_directory(self, folder: str) -> _Unpacked:
         """Return an archive that contains the directory. It may be that of a parent, or of the root ("")."""

@@ -65,7 +65,7 @@ def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
         return Expansion(spec, claims=claims, pushes=pushes, errors=errors)
 
     releases, types = _unit_references(project, spec["target"])
-    return Expansion({**spec, RELEASES: releases}, types, claims, pushes, errors)
+    return Expansion({**spec, RELEASES: releases}, types=types, claims=claims, pushes=pushes, errors=errors)
 
 
 def attests_health(spec: Mapping[str, Any]) -> bool:

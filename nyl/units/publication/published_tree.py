@@ -41,7 +41,7 @@ class CurrentTree(Struct, frozen=True, dict=True):
     @cached_property
     def digests(self) -> Mapping[str, str]:
         """The digests of the indexed files that exist."""
-        return self.published.digests(self.index.paths, {})
+        return self.published.digests(self.index.paths, expected={})
 
     @cached_property
     def edits(self) -> tuple[ManualEdit, ...]:
@@ -85,7 +85,7 @@ def current_tree(
     Pass `source` to check that another project has not published the tree. Raises NYL-TREE-INDEX for an invalid
     index, unless `order` has `--allow-incomplete`.
     """
-    has_published = TREE in receipt.artifacts
+    has_unit_published = TREE in receipt.artifacts
     try:
         index = published.index
     except NylError as error:
@@ -93,17 +93,19 @@ def current_tree(
             raise
         return Removed(f"the tree in {_place_of(published)} was not removed because its index is invalid")
     if index is None:
-        if not has_published:
+        if not has_unit_published:
             return Removed()
         return _outcome_without_index(published, receipt, order, started=started)
-    own = IndexOwner(unit.environment, receipt.uid or "")
-    if index.owner == own and index.target == target.name:
+    this_unit = IndexOwner(unit.environment, receipt.uid or "")
+    is_same_target = index.target == target.name
+    if index.owner == this_unit and is_same_target:
         return CurrentTree(target, published, index, receipt)
-    if not has_published:
+    if not has_unit_published:
         return Removed()
-    if index.owner is None and index.target == target.name:
+    if index.owner is None and is_same_target:
         # No unit owns the target's tree, so this unit may remove it, unless another project published it.
-        if source is not None and refused_project(target, published, own, source):
+        is_from_other_project = source is not None and refused_project(target, published, this_unit, source)
+        if is_from_other_project:
             return _cannot_remove(f"another project has since published the tree in {_place_of(published)}", order)
         return CurrentTree(target, published, index, receipt)
     other = described_owner(index.owner) if index.owner else f"DeploymentTarget {index.target}"
@@ -149,21 +151,21 @@ def _cannot_remove(problem: str, order: TeardownOrder) -> Failed | Removed:
     return Failed(FailureCategory.OWNERSHIP, retryable=True, message=f"{problem}; {fix}")
 
 
-def _drift(published: PublishedFolder, own: IndexOwner, receipt: ReceiptFacts) -> str | None:
+def _drift(published: PublishedFolder, this_unit: IndexOwner, receipt: ReceiptFacts) -> str | None:
     """Describe how the branch differs from the tree in the receipt, or return None if it does not."""
-    place = published.place
+    branch = published.place
     index = published.index
     if published.commit is None:
-        return f"the branch {place} is gone"
+        return f"the branch {branch} is gone"
     if index is None:
-        return f"there is no tree in {place.prefix or 'the root'} on {place}"
-    if index.owner != own:
+        return f"there is no tree in {_place_of(published)}"
+    if index.owner != this_unit:
         owner = described_owner(index.owner) if index.owner else "no unit"
-        return f"the tree in {place.prefix or 'the root'} on {place} is owned by {owner}"
-    edits = sorted(edits_of(index.files, published.digests(index.files.keys(), {})))
+        return f"the tree in {_place_of(published)} is owned by {owner}"
+    edits = sorted(edits_of(index.files, published.digests(index.files.keys(), expected={})))
     if edits:
-        return f"edited outside nyl on {place}: {enumerated(edits)}"
+        return f"edited outside nyl on {branch}: {enumerated(edits)}"
     recorded = receipt.artifacts.get(TREE, {}).get("indexDigest")
     if recorded not in (None, index_digest(published)):
-        return f"the index of the tree on {place} is not the one that was published"
+        return f"the index of the tree on {branch} is not the one that was published"
     return None
