@@ -52,52 +52,62 @@ _DENIED_START = ("permission denied", "fork/exec ")
 
 
 def _discard_output(_line: str) -> None:
-    """Discard a line of output."""
+    """The default `sink`."""
 
 
 def _skip_restore() -> None:
-    """Do nothing, for checkouts that cannot change."""
+    """The default `restore`, for checkouts that cannot change."""
 
 
 def _no_spec() -> None:
-    """Return no spec, for a unit that has no other rendering."""
+    """The default `other_preview_spec`."""
 
 
 @dataclass
 class UnitContext:
-    """One unit's `nyl.units.driver.ExecutionContext`, which documents the fields that have no description here.
+    """One unit's `nyl.units.driver.ExecutionContext`.
 
-    A *source* is a spec field that refers to files, identified by its JSON Pointer. The source commit has the key ''.
+    A *source field* is a spec field that refers to files, which may be in another commit. Mappings such as `roots` are
+    keyed by its JSON Pointer, and use '' for the source commit. The order of the fields is part of the public API.
     """
 
     checkout: Path
+    """The project directory in the unit's checkout, and the default working directory of tools."""
     temporary: Path
     """An empty directory from `private_folder`. TMPDIR is created inside it."""
     variables: Mapping[str, str]
+    """The environment variables of the unit's tools."""
     checkouts: Mapping[str, Path] = field(default_factory=dict)
+    """The directory that each source field's path is relative to."""
     masker: Masker = field(default_factory=Masker)
     sink: Sink = _discard_output
     """Receives each masked line of output, without its newline."""
     deadline: float | None = None
-    """If None, `nyl.units.execution` sets it from the unit's timeout."""
+    """The `time.monotonic()` at which the unit times out. If None, `nyl.units.execution` sets it."""
     grace: float = GRACE_SECONDS
     """The seconds between asking a tool to stop and killing it."""
     cancellation: CancellationToken = field(default_factory=CancellationToken)
     warnings: list[Diagnostic] = field(default_factory=list)
     approved_digest: str | None = None
     revision: str = ""
+    """The commit in `checkout`, if known."""
     receipt: ReceiptFacts = field(default_factory=ReceiptFacts)
+    """During an execution: the previous receipt."""
     shared: Path | None = None
     """The directory for `cache`. If None, the cache is deleted with `temporary`."""
     source: "SourceProject | None" = None
+    """The project at the source commit, for kinds that render its resources."""
     execution_key: str = ""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The secrets that the driver requested, by key. Tools do not receive them automatically."""
     fingerprint: str | None = None
+    """The digest of the unit's inputs other than its spec, if known."""
     restore: Callable[[], object] = _skip_restore
     """Resets the checkouts for `start_over`."""
     roots: Mapping[str, Path] = field(default_factory=dict)
-    """The repository root in each source's checkout."""
+    """The repository root in each source field's checkout."""
     withheld: frozenset[str] = frozenset()
+    """The names of nyl's own environment variables that the unit neither receives nor unsets."""
     check_claims: Callable[[Mapping[str, str]], Failed | None] | None = None
     """Called by `claim`. Returns a failure if the unit must not use the resources."""
     capture_filter: Callable[[bytes], bytes] | None = None
@@ -139,11 +149,14 @@ class UnitContext:
     stops_with_sigint: bool = False
     """The driver sets this if its tools shut down gracefully on SIGINT, as Terraform does."""
     key_with: Callable[[Mapping[str, Any]], str] | None = None
-    """During an execution: returns the execution key that the unit would have with the given spec fields."""
+    """During an execution: returns the execution key that the unit would have with other spec fields.
+
+    An image's driver passes `tags` without the environment's name, to get a key that environments share.
+    """
     commits: Mapping[str, str] = field(default_factory=dict)
-    """During an execution: each source's commit."""
+    """During an execution: each source field's commit."""
     listings: "Mapping[str, TreeListing]" = field(default_factory=dict, repr=False)
-    """During an execution: all files in each source's commit, even if only the unit's inputs are checked out."""
+    """During an execution: all files in each of the `commits`, even if only the unit's inputs are checked out."""
     sensitive_reads: tuple[str, ...] = ()
     """The names of the sensitive outputs in the Terraform states that the unit reads."""
     watching_reads: Callable[[], AbstractContextManager[None]] = nullcontext
@@ -180,7 +193,10 @@ class UnitContext:
         capture_stdout: bool = False,
         translate: Callable[[bytes], str | None] | None = None,
     ) -> ToolResult:
-        """Run a tool. See `ExecutionContext.run`."""
+        """Run a tool, and send its masked output to `sink`.
+
+        `capture_stdout` returns stdout instead. Otherwise, `translate` may replace each line, or hide it with None.
+        """
         lines = LastLines(self.sink)
         translated = None if translate is None or capture_stdout else TranslatedStream(translate, lines, self.masker)
         return self._run(NativeCommand(argv, variables or {}, cwd), lines, translated, capture_stdout=capture_stdout)
@@ -252,7 +268,7 @@ class UnitContext:
         return replace(result, last_line=tail[-1] if tail else "", last_lines=tail, last_output=lines.text)
 
     def located(self, path: str, source: str = "") -> Path:
-        """Resolve a path in a source's checkout. A leading slash refers to its entry in `roots`, if any."""
+        """Resolve a path in the checkout of the source field `source`. A leading slash starts at its root."""
         directory = self.checkouts[source] if source else self.checkout
         if path.startswith("/"):
             return self.roots.get(source, directory) / path.lstrip("/")
@@ -281,7 +297,10 @@ class UnitContext:
     def confirm(
         self, plan: Callable[[], PlanOutcome], text: Callable[[], str] | None = None
     ) -> Failed | AwaitingApproval | None:
-        """Check a change with `check_plan`, or else against `approved_digest`. See `ExecutionContext.confirm`."""
+        """Check a change with `check_plan`, or else against `approved_digest`. Return None if the unit may proceed.
+
+        `text` produces a plan's text on demand, if that is expensive. It is called only if the unit may not proceed.
+        """
         stopped = self._check_change(plan, text)
         if not isinstance(stopped, AwaitingApproval):
             self.is_showing_plan = False
@@ -359,7 +378,7 @@ def _only_secrets(masker: Masker) -> Masker:
 
 @contextmanager
 def filtering_capture(context: ExecutionContext, keep: Callable[[bytes], bytes]) -> Iterator[None]:
-    """Limit memory use: `keep` receives each unmasked chunk of captured stdout and returns the bytes to keep.
+    """Limit memory use: the callback `keep` gets each unmasked chunk of captured stdout, and returns what to store.
 
     Other implementations of `ExecutionContext` capture all output.
     """
@@ -409,7 +428,10 @@ def private_folder() -> AbstractContextManager[Path]:
 
 
 def keep(left: Path, place: Path) -> None:
-    """Copy the file `left` to a new file `place` that only this user can read, and sync it to disk. Raises OSError."""
+    """Save the file that a tool `left` in its checkout as the new file `place`. Raises OSError.
+
+    Only this user can read the copy, and it is synced to disk.
+    """
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     place.touch(mode=0o600, exist_ok=False)
     with place.open("wb") as file, left.open("rb") as original:

@@ -1,4 +1,4 @@
-"""Request and withdraw teardowns for `nyl preview up`, so that a preview needs no operator.
+"""Request and withdraw teardowns for `nyl preview up`, so that nobody has to run them by hand.
 
 `deployment.py` handles these cases, in this order:
 
@@ -52,8 +52,7 @@ def revive(snapshot: StateSnapshot, declared: Set[str]) -> DraftTransition:
             # A removal of the whole preview has not reached this unit.
             desired[name] = mark_active(document)
         elif is_requested_or_started and _successor_of(document, declared):
-            # Case 3 did not finish. If the deployment continued this teardown, it would delete the resources that the
-            # successor has just created. Case 3 requests the teardown again afterwards.
+            # This teardown would delete what the successor creates. Case 3 requests it again after the deployment.
             desired[name] = without_teardown(document)
     return DraftTransition(desired=desired, observed=observed)
 
@@ -83,8 +82,8 @@ def request_renamed_teardowns(
 def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, RenderedUnit]) -> frozenset[str]:
     """Return the Commands that give up a claim in `units`, and must be torn down before the deployment."""
     declared_claims = {name: named_claims(unit.spec) for name, unit in units.items() if unit.kind == SCRIPT_KIND}
-    # A teardown would prevent a rename with `movedFrom`, so renamed Commands are skipped. `deployment.py` warns if
-    # their old resources are then never torn down.
+    # Skip the Commands that `movedFrom` renames, because a teardown would prevent the rename. `deployment.py` warns
+    # if their old resources are then never torn down.
     new_units = [unit for name, unit in units.items() if name not in snapshot.desired]
     renamed = {old for unit in new_units for old in unit.former_names}
     losing = set[str]()
@@ -93,10 +92,11 @@ def commands_losing_claims(snapshot: StateSnapshot, units: Mapping[str, Rendered
         if not _is_command_with_teardown(document, observed) or document.hold or name in renamed:
             continue
         new_claims = declared_claims.get(name, {})
+        # Claims map resource names to IDs. With the empty ID `ABSENT`, `shared_resource` compares only the names.
         dropped = {resource: ABSENT for resource in script_claims(document, observed) if resource not in new_claims}
         if not dropped:
             continue
-        # A Command with no claims left, such as a removed one, counts only if another Command takes over a resource.
+        # A Command with no claims left, such as a removed one, is torn down first only if another claims its resource.
         is_claimed_by_another = any(shared_resource(dropped, claims) for claims in declared_claims.values())
         if new_claims or is_claimed_by_another:
             losing.add(name)

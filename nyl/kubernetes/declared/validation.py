@@ -52,7 +52,7 @@ class NamedApplication(Struct, frozen=True):
 
 
 class TargetProject(Struct, frozen=True):
-    """An AppProject in the catalog of a target."""
+    """An Argo CD AppProject in the catalog of a target. It is unrelated to nyl's `Project`."""
 
     target: str
     argocd_cluster: str

@@ -77,7 +77,7 @@ class InputChoice(Struct, frozen=True):
 
     @property
     def is_published(self) -> bool:
-        """Whether the options leave the inputs as they are when the target is published."""
+        """Whether the Release gets the same inputs as in the published manifests, because no option changes them."""
         return not (self.overrides or self.defaults_only)
 
 
@@ -110,6 +110,10 @@ def render_release(
     open_state: Callable[[], PublicationState],
 ) -> DirectRelease:
     """Render a Release. Raises NYL-INPUT-BINDING, NYL-INPUT-MISSING, NYL-INPUT-INVALID and rendering errors.
+
+    If the target publishes the Release with these inputs, render the whole target and extract the Release's files.
+    Otherwise, render the Release alone. Its inputs then come from the overrides, the group's bindings and the defaults.
+    No bindings apply without a target, with `defaults_only`, or to a manifest file without a Release.
 
     `open_state` opens the branch to which the target publishes, because a binding can read a file from it.
     """
@@ -200,6 +204,7 @@ class DirectTarget(Struct, frozen=True):
 
     session: RenderSession
     target: EffectiveTarget
+    """The DeploymentTarget, which is in `target.target`, together with its cluster and template variables."""
     source: DirectSource
     groups: Mapping[str, ApplicationGroup]
     """All selected groups, including disabled ones."""
@@ -302,6 +307,7 @@ class _IsolatedRenderer(Struct, frozen=True):
 
     def render(self, inputs: Mapping[str, Any] | None, warnings: tuple[Diagnostic, ...] = ()) -> DirectRelease:
         job = self._job(inputs)
+        # `scopes` says whether custom kinds are namespaced. It is empty, because no other Release's CRDs are read.
         [(_, result)] = render_releases(self.session, [job], scopes={})
         release = result.release
         objects = [*self._namespaces(job, release), *_split_objects(release, result.bodies)]
@@ -324,7 +330,7 @@ class _IsolatedRenderer(Struct, frozen=True):
             destination=group_namespace or document.namespace,
             kube_version=cluster.kube_version if cluster else None,
             api_versions=cluster.api_versions if cluster else (),
-            is_scoped=effective is not None,
+            is_scoped=effective is not None,  # restricts the objects to the Release's namespaces
             cluster=cluster.name if cluster else None,
         )
 

@@ -4,6 +4,9 @@ Those documents are *expandable*. `expandable` parses each into a `Use`: a `Char
 A chart's output can itself contain a HelmChart document, so `Expander.expand` works in levels. It expands the documents
 of one level in parallel, and repeats until only ordinary objects remain.
 
+A chart that calls a function such as `randAlphaNum` is rendered several times. Each differing output, or *variant*, is
+parsed and patched, and `stable_objects` then rejects the chart if its objects, other than test hooks, still differ.
+
 The result also lists the files, downloads and tools that the objects depend on. With `context.only_inputs`, only that
 list is produced, without rendering. The caller uses it to check whether earlier output is still current.
 """
@@ -220,7 +223,8 @@ class Expander:
             return chart.content
 
         default_call = _default_call(manifest, use.title, context)
-        # nyl itself downloads and renders the kustomization's `helmCharts`.
+        # During the build, nyl answers Kustomize's Helm calls for `helmCharts`. `pull` adds each download to
+        # `build_input`, and `_render` adds to `warnings`.
         helm_charts = KustomizeCharts(default_call, pull, partial(self._render, warnings=warnings))
         with locate_errors(manifest.location):
             directory = build_input.add(use.path, context.project.files, context.project.folder)
@@ -237,7 +241,7 @@ class Expander:
                 manifest.warning(f"{use.title} uses {url} without a digest", "commit the file, or use a RemoteManifest")
             )
         parent = _with_provenance(manifest, f"{use.title} ({use.path})")
-        # If a chart renders differently each time, `helm_charts.variants` has the builds with its other outputs.
+        # `helm_charts.variants` has Kustomize's outputs for the variants of its charts.
         renders = [
             self._patch(helm_manifests(output, parent, use.title), manifest, use, context)
             for output in (first_output, *helm_charts.variants)
@@ -306,7 +310,6 @@ class Expander:
             self._patch(helm_manifests(output, parent, use.title, warnings), parent, use, context)
             for output in self._render(call, warnings)
         ]
-        # `stable_objects` rejects a chart whose renders still differ after patching.
         objects = without_repeated_crds(stable_objects(call, renders, warnings))
         return _Expansion(
             use.title,
@@ -319,7 +322,7 @@ class Expander:
         )
 
     def _render(self, call: ChartCall, warnings: list[Diagnostic]) -> list[bytes]:
-        """Return a chart's output, followed by the repeat renders that differ from it."""
+        """Return a chart's output, followed by its variants."""
         variants: list[bytes] = []
         first = self._renderer.rendered(call, variants, warnings)
         return [first, *variants]

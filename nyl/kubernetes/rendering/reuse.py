@@ -52,7 +52,10 @@ class Reuse(Struct, frozen=True):
 
     open_tree: Callable[[], PublishedTree | None]
     is_trusted: bool
-    """Whether the index must match the digest in the unit's receipt. If not, copies must not be published or cached."""
+    """Whether `open_tree` returns a tree only if the unit's receipt has the digest of its index.
+
+    Otherwise, nothing proves that the unit published the files, and the caller must not publish or cache the copies.
+    """
 
 
 class _Document(Struct, frozen=True):

@@ -3,7 +3,8 @@
 Here, an artifact is a download, such as a Helm chart or a directory of another repository. `index.json` maps each
 artifact's key, such as `@chart/https://charts.example.com#web@1.2.3`, to a digest. `files/<digest>` has its content.
 
-Rendering requests every download from an `Artifacts` object. This module has four implementations:
+Rendering requests every download from an `Artifacts` object. Its `read` returns the content, and its `digest` returns
+the SHA-256 if that is known without a `read`, or else None. This module has four implementations:
 
 * `Vendored` reads the `Snapshot` during an ordinary rendering.
 * `Recorder` collects the downloads for `nyl vendor`, which then calls `planned_entries` and `write_snapshot`.

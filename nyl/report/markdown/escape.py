@@ -23,8 +23,9 @@ _INVISIBLE = re.compile(
     "[\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b\u2060-\u206f\u3164\uffa0\ufff0-\ufffb"
     "\U000e0000-\U000e0fff]"
 )
+"""Characters that display as nothing or as a blank, such as the soft hyphen and the zero-width space."""
 _SIMPLE_LINES = re.compile(r"[\n\x20-\x5f\x61-\x7d]*")
-"""Text that needs no escaping in a fenced block."""
+"""Lines of printable ASCII without backticks or tildes, which need no escaping in a fenced block."""
 _SIMPLE_NAME = re.compile(r"[\w./=:-]+", re.ASCII)
 _BACKTICKS = re.compile(r"`+")
 _TILDES = re.compile(r"~+")
@@ -113,7 +114,7 @@ def fence(text: str, language: str = "text") -> str:
 
 
 def plain_lines(text: str) -> list[str]:
-    """Split text into lines, removing colors and text overwritten by carriage returns."""
+    """Split text into lines, removing colors, cursor movements and text overwritten by carriage returns."""
     bare = without_colours(without_moves(text)).replace("\r\n", "\n")
     return [_after_last_carriage_return(line).expandtabs(_TAB) for line in bare.split("\n")]
 

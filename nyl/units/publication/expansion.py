@@ -48,6 +48,7 @@ Releases = Mapping[str, Mapping[str, Any]]
 def expand(spec: Mapping[str, Any], project: Project) -> Expansion:
     """Return the spec with the target's references, and with the claim and the branch that the unit uses.
 
+    The result's `errors` do not prevent an execution: `nyl validate` rejects them, and other commands warn.
     Raises NYL-TARGET-UNKNOWN, NYL-RESOURCE-INVALID or NYL-PREVIEW-INVALID.
     """
     document, _ = target_document(project, spec["target"])

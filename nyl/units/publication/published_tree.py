@@ -78,12 +78,16 @@ def current_tree(
 ) -> CurrentTree | Failed | Removed:
     """Return the tree that a teardown must remove. If the unit owns none, return the teardown's outcome instead.
 
-    `Removed()` means that there is nothing to remove. `Removed(text)` also ends the teardown, but as incomplete, and
-    the text describes what may remain. `Failed` means that the files remain, and that the unit cannot remove them.
+    The index in `published`, the directory at the branch's head, decides. The first case that applies is used:
 
-    `started` means that the teardown has already removed the Applications from the branch, or does not need to.
-    Pass `source` to check that another project has not published the tree. Raises NYL-TREE-INDEX for an invalid
-    index, unless `order` has `--allow-incomplete`.
+    1. The index names this unit and target: return the tree.
+    2. The unit has never published a tree: return `Removed()`, because there is nothing to remove.
+    3. The index was deleted: see `_outcome_without_index`, which `started` is for.
+    4. The index names this target and no unit: return the tree, unless `source` shows that another project pushed it.
+    5. The tree belongs to another unit, target or project: return `Failed`.
+
+    An invalid index raises NYL-TREE-INDEX. With `--allow-incomplete` in `order`, that error and each `Failed` become
+    `Removed(text)`, which ends the teardown as incomplete. The text describes what may remain.
     """
     has_unit_published = TREE in receipt.artifacts
     try:
@@ -103,7 +107,6 @@ def current_tree(
     if not has_unit_published:
         return Removed()
     if index.owner is None and is_same_target:
-        # No unit owns the target's tree, so this unit may remove it, unless another project published it.
         is_from_other_project = source is not None and refused_project(target, published, this_unit, source)
         if is_from_other_project:
             return _cannot_remove(f"another project has since published the tree in {_place_of(published)}", order)
@@ -120,14 +123,18 @@ def former_folder(published: PublishedFolder, receipt: ReceiptFacts) -> Publishe
 
 
 def _place_of(published: PublishedFolder) -> str:
-    """Describe a tree's location for messages."""
+    """Describe a tree's directory and branch for messages. `published.place` alone prints only the branch."""
     return f"{published.place.prefix or 'the root'} on {published.place}"
 
 
 def _outcome_without_index(
     published: PublishedFolder, receipt: ReceiptFacts, order: TeardownOrder, *, started: bool
 ) -> Failed | Removed:
-    """Decide the teardown's outcome if the index that the unit published was deleted from the branch."""
+    """Decide the teardown's outcome if the index that the unit published was deleted from the branch.
+
+    If its files are gone too, the teardown is complete only with `started`, which means that it has already removed the
+    Argo CD Applications from the branch, or does not need to.
+    """
     former = former_folder(published, receipt)
     indexed = former.index.files if former is not None and former.index is not None else {}
     remaining = sorted(path for path in indexed if published.entries.find(path) is not None)
