@@ -178,7 +178,7 @@ class Masker:
         return self._known
 
 
-class _DisplayOnlyMasker(Masker):
+class _TextMasker(Masker):
     """Also applies `hidden_in_display`, so its results must never be hashed or compared."""
 
     def _secrets_to_mask(self) -> "_SecretSet":
@@ -394,7 +394,7 @@ class RunnerValues:
         words = sorted(text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE)
         self._words = _whole_words(words) if words else None
         masked_anywhere = values.difference(words)
-        self._in_text = _DisplayOnlyMasker(masked_anywhere)
+        self._in_text = _TextMasker(masked_anywhere)
         self._in_data = Masker(masked_anywhere)
         self.is_empty = not values
 
@@ -416,8 +416,8 @@ def mask_address(address: str, masker: Masker, runner_values: RunnerValues | Non
     `disk["alice"]` and `disk["bob"]` could both become `disk["***"]`. If the key is a hidden value or one of the
     `runner_values`, a hash of the address keeps them apart, as in `disk["***"] (3285d39e)`.
     """
-    without_secrets = _unhashable(masker).mask(address)
-    masked = _portable(masker).mask(address)
+    without_secrets = _before_hashing(masker).mask(address)
+    masked = _for_addresses(masker).mask(address)
     if runner_values:
         masked = runner_values.mask_data(masked)
     if masked == without_secrets:
@@ -431,14 +431,14 @@ def is_ambiguous(address: str, masker: Masker) -> bool:
     This happens if the address contains a secret, such as one from the unit's `env.secrets`. Secrets are masked before
     the address is hashed, because a short secret could be guessed from its hash.
     """
-    return MASK in _unhashable(masker).mask(address)
+    return MASK in _before_hashing(masker).mask(address)
 
 
-def _unhashable(masker: Masker) -> Masker:
+def _before_hashing(masker: Masker) -> Masker:
     return masker.unhashable if isinstance(masker, DisplayMasker) else masker
 
 
-def _portable(masker: Masker) -> Masker:
+def _for_addresses(masker: Masker) -> Masker:
     return masker.portable if isinstance(masker, DisplayMasker) else masker
 
 
@@ -446,7 +446,7 @@ def combined_masker() -> Masker:
     """Return a masker for the secrets of all live maskers, for output that is not tied to one unit."""
     with _maskers_lock:
         secrets = [secret for masker in _maskers for secret in masker._known.secrets]
-    return _DisplayOnlyMasker((*secrets, *secret_texts(requested_masks.values)))
+    return _TextMasker((*secrets, *secret_texts(requested_masks.values)))
 
 
 class _SecretSet:

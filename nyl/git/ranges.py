@@ -74,14 +74,15 @@ def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, Commit
         unknown = {tip, *parents} - walked.keys() - other_history
         # nyl 0.5.0 recorded commits without their titles.
         untitled = {commit for commit, node in walked.items() if node.title is None}
-        if (unknown | untitled) & requested:  # An earlier round already tried to fetch them.
+        has_failed_fetch = not requested.isdisjoint(unknown | untitled)
+        if has_failed_fetch:
             return None
         if unknown:
             # The walk stopped before it joined the history of `other`. The search adds the commits to the graph.
             search_history(remote, other, unknown, refs=())
             requested |= unknown
         elif untitled:
-            remote.request_graph(untitled, 1)
+            remote.request_graph(untitled, depth=1)
             requested |= untitled
         elif unchecked := _oldest_commits(walked, other) - checked_against_other:
             # `other` may still contain these commits, through history that is not fetched yet.

@@ -209,7 +209,8 @@ class GroupSpecCache:
     """Caches one target's group specs. Schema validation would otherwise dominate a no-change render."""
 
     def __init__(self, cache: Cache, target: EffectiveTarget) -> None:
-        self._table = CacheTable[_CachedSpec | None](cache, "group-specs", f"{__version__}/2", _CachedSpec | None)
+        format_version = f"{__version__}/2"
+        self._table = CacheTable[_CachedSpec | None](cache, "group-specs", format_version, _CachedSpec | None)
         self._templates = target.templates
         self._context = digest_of(target.context)
 
@@ -252,7 +253,8 @@ def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | N
         problems.add(problem)
     problems.raise_any()
     if value.get("enabled", True):
-        report_problems(templates.problems(template), template.location(1))
+        inserted_value_problems = templates.problems(template)
+        report_problems(inserted_value_problems, template.location(1))
     return GroupSpec(value, subject)
 
 

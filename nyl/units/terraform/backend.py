@@ -112,15 +112,16 @@ def plugin_cache_for_init(
     first_init_marker = cache.with_name("plugins-used")
     archives = cache.with_name(ARCHIVES)
     unit_configures_cache = not context.variables.keys().isdisjoint(cache_variables(context))
-    effective_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
+    configured_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
     with lock_plugin_cache(context):
         packages = _packages(cache)
         # Both sets have provider versions: those cached with a checksum that the lock file lacks, and those not cached.
-        mismatched = complete_lock_file(lock_file, effective_cache, archives, readonly=readonly)
+        mismatched = complete_lock_file(lock_file, configured_cache, archives, readonly=readonly)
         cached = set(map(_without_platform, packages))
         missing = {entry.name for entry in read_lock_file(lock_file)} - cached
         needs_download = missing or mismatched
-        if exclusive or unit_configures_cache or needs_download or not first_init_marker.exists():
+        keeps_lock = exclusive or unit_configures_cache or needs_download or not first_init_marker.exists()
+        if keeps_lock:
             private = None
             if mismatched and not unit_configures_cache:
                 # `init` would overwrite a mismatched package that another unit may be running. Hide it from `init`.

@@ -376,8 +376,8 @@ def _find_version(
 ) -> Binary:
     """Return the first executable that reports `spec.version`. Raises TerraformError."""
     wanted = unit.spec["version"]
-    runner = context.runner_variables if isinstance(context, UnitContext) else {}
-    variables = {**runner, **context.variables}
+    runner_variables = context.runner_variables if isinstance(context, UnitContext) else {}
+    variables = {**runner_variables, **context.variables}
     found: dict[Path, str] = {}  # describes each other executable for the error message
     for path in chain(on_path, installed_versions(program, wanted, variables)):
         if _with_resolved_directory(path) in found:
@@ -397,7 +397,7 @@ def _find_version(
     reason = _missing_version_message(
         f"{program} {wanted}", list(found.values()), in_actions="GITHUB_ACTIONS" in variables
     )
-    file = folder and _version_file(program, context, folder)
+    file = _version_file(program, context, folder) if folder else None
     if file and file.version == wanted:
         reason += (
             f". The version is set in {file.path}; if that file is outdated, commit a correction and deploy the unit, "

@@ -158,8 +158,8 @@ class FileReads:
         is_static = ANY not in base + pattern
         inputs = self.required if is_static else self.possible
         globs = self._globs(base, pattern, location)
-        is_unmatched = all(is_hidden(path) for glob in globs for path in self._match(glob))
-        if is_unmatched:
+        matches_at_most_dotfiles = all(is_hidden(path) for glob in globs for path in self._match(glob))
+        if matches_at_most_dotfiles:
             self.needed.update(globs)
         names = []
         for glob in globs:
@@ -212,7 +212,8 @@ class FileReads:
         if path.startswith(("/", "~")):  # needs no warning, because it means the same in any checkout
             return None
         # In "${path.module}${var.name}" the unknown part begins with the separator.
-        absolute = self.absolute(re.sub(rf"((?:^|/)\.\.?|{CLONE})(?={ANY})", r"\1/", path))
+        with_separator = re.sub(rf"((?:^|/)\.\.?|{CLONE})(?={ANY})", r"\1/", path)
+        absolute = self.absolute(with_separator)
         if not absolute.startswith(CLONE):
             if location is not None:
                 (self.unbounded if path.startswith(ANY) else self.outside).add(location)
@@ -221,8 +222,9 @@ class FileReads:
         self.sought.add(located)
         # In "${path.module}/${var.file}" the unknown part is a whole relative path and may begin with `..`.
         directory, unknown, rest = located.partition(ANY)
-        is_whole_path_unknown = bool(unknown) and rest[:1] in ("", "/") and directory.rstrip("/") in self.loaded
-        if location is not None and is_whole_path_unknown:
+        is_whole_segment = bool(unknown) and rest[:1] in ("", "/")
+        follows_module_directory = directory.rstrip("/") in self.loaded
+        if location is not None and is_whole_segment and follows_module_directory:
             self.unbounded.add(location)
         return located
 
