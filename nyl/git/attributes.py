@@ -6,6 +6,9 @@ have one `process` command for both instead. A unit that read the stored content
 
 `FilteredFiles.filters` lists a commit's filtered files, and `FilteredFiles.read` runs the filter for one of them. If
 the filter fails, or is not set up in the clone's Git configuration, `read` returns an `UnavailableFile`.
+
+Units run in separate checkouts. `FilteredFiles.checkout_settings` makes Git run the filters there too, and
+`FilteredFiles.changed_by_attributes` finds the files that a partial checkout would convert differently.
 """
 
 import os
@@ -67,7 +70,7 @@ FilteredContents = Mapping[str, bytes | UnavailableFile]
 def committed_filters(
     repository: Repository, objects: ObjectReader, listing: TreeListing, paths: Collection[str]
 ) -> dict[str, str]:
-    """Return the filter of each path that has one, according to a commit's attributes."""
+    """Return the filter that a commit assigns to each path. Unlike `content_filters`, this excludes no filter."""
     files = attribute_files(objects, listing)
     return (
         _assigned_filters(repository, files, paths)
@@ -223,7 +226,8 @@ class FilteredFiles:
             # Git expands `%f` in `clean` and `smudge` commands, so a `%` in the directories must be escaped there.
             prefix = enter_clone if key == "process" else enter_clone.replace("%", "%%")
             commands[key] = prefix + command
-        # Without `required`, Git returns the stored content if the filter fails. With it, Git needs a `clean` command.
+        # Without `required`, Git returns the stored content if the filter fails. With it, Git needs a `clean` command,
+        # so that defaults to `cat`, which changes nothing.
         settings = {"clean": "cat", **commands, "required": "true"}
         return [(f"filter.{name}.{key}", value) for key, value in settings.items()]
 

@@ -38,7 +38,7 @@ class EmbeddedRemote:
         return str(self._repository.root or self._repository.git_dir)
 
     def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
-        """Apply the updates atomically, without retries. Reject updates to checked-out branches."""
+        """Apply the updates atomically, and reject those to checked-out branches. `go_on`, for retries, is unused."""
         busy = self.checked_out(update.ref for update in updates if update.new != update.expected)
         if busy:
             refused = {update.ref: RefStatus.REFUSED for update in updates}
@@ -128,7 +128,7 @@ class LocalCopy(EmbeddedRemote):
         self._followed = tuple(followed)
         self._seen = seen
         self._substitutions: dict[str, tuple[str, str | None]] = {}
-        """The reported and the local commit, such as (B, A), of each ref for which `list` reported the remote's."""
+        """Ref -> (B, A), if `list` reported the remote's commit B although the local ref is at A."""
 
     @property
     def description(self) -> str:
@@ -157,6 +157,7 @@ class LocalCopy(EmbeddedRemote):
         return update
 
     def _reported_commits(self, local: Mapping[str, str | None]) -> dict[str, str]:
+        """Prefer the remote's commits if it contains every local one. Otherwise, prefer the local commits."""
         on_remote = {ref: commit for ref, commit in self._seen().items() if ref in local}
         own = {ref: commit for ref, commit in local.items() if commit is not None}
         is_published = all(ref in on_remote and self._tip_contains(on_remote[ref], own[ref]) for ref in own)

@@ -32,7 +32,7 @@ _CARRIED = "@carried/"
 _PUBLICATION = "@publication/"
 """Starts the `inputs` key of a file that is read from the published tree."""
 _STATE_FIELD = "state"
-"""The stored name of `IndexOwner.place`."""
+"""The JSON key under which `IndexOwner.place` is stored."""
 
 
 class IndexPublication(Struct, frozen=True):
@@ -91,7 +91,7 @@ class Index:
     them afterwards does not count as a manual edit.
     """
     last_applications: tuple[str, ...] = ()
-    """Once the last Applications are removed from the tree, their names. Argo CD may still be deleting them."""
+    """If the tree has no Applications left, the names of the last ones removed. Argo CD may still be deleting them."""
     unconfirmed: tuple[str, ...] = ()
     """The removed Applications that Argo CD deletes only after a person confirms. It may still be waiting."""
     releases: Mapping[str, Any] = field(default_factory=dict, compare=False)
@@ -131,7 +131,7 @@ def encode(index: Index) -> bytes:
 
 
 def decode(data: bytes, place: str = INDEX_PATH) -> Index:
-    """Decode an index. `place` describes the file in error messages.
+    """Decode an index. `place` is only a label for the file in error messages, and is unrelated to `OwnerPlace`.
 
     Raises NYL-TREE-INDEX for an unknown version or invalid content. A path outside the prefix is invalid, because it
     would allow unrelated files to be deleted.

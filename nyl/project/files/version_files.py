@@ -40,6 +40,7 @@ _ATTRIBUTES = re.compile(
 The pattern's last line consumes strings, comments and heredocs, so that text inside them is not read as an attribute.
 """
 _EXISTING_VERSIONS = {"Terraform": VersionRange(), "OpenTofu": VersionRange.parse(">= 1.6.0")}
+"""The range that a module without constraints accepts. OpenTofu's first release was 1.6.0."""
 
 
 class VersionFile(Struct, frozen=True):
@@ -53,7 +54,7 @@ def nearest_version_file(kind: str, directory: str, read: ReadFile) -> VersionFi
     """Return the version file in `directory` or its nearest parent that has one.
 
     Return None if there is no such file, or if it contains a range or a word such as `latest`. A file in the repository
-    root is ignored: it is left to the user's version manager, which selects the version that is first on PATH.
+    root is ignored: nyl then runs the tool on PATH, and leaves that file to a version manager such as tfenv.
     """
     module = PurePosixPath(directory)
     for candidate in (module, *module.parents):

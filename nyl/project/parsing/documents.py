@@ -2,11 +2,12 @@
 
 A document's `apiVersion` decides how much of it can be parsed before Jinja templates are rendered:
 
-    gitops.nyl/v1           Environment, Policy, ...: the whole document
-    k8s.gitops.nyl/v1       Cluster, DeploymentTarget, ...: the whole document. ApplicationGroup: like a unit
-    k8s.nyl/v1              HelmChart, Kustomize, RemoteManifest: only the `kind`
-    components.k8s.nyl/v1   nothing
-    a unit's API group      the *envelope*, which is everything except `spec`. The spec is kept as text
+    gitops.nyl/v1 (RESOURCES)           Environment, Policy, ...: the whole document
+    k8s.gitops.nyl/v1 (KUBERNETES)      Cluster, DeploymentTarget, ...: the whole document
+                                        ApplicationGroup: like a unit
+    k8s.nyl/v1 (BUNDLES)                HelmChart, Kustomize, RemoteManifest: only the `kind`
+    components.k8s.nyl/v1 (COMPONENTS)  nothing
+    a unit's API group                  the *envelope*, which is everything except `spec`. The spec is kept as text
 
 A Release may use `k8s.gitops.nyl/v1` or `k8s.nyl/v1`. Its envelope and `spec.inputs` are parsed. The file's
 record lists any unknown `apiVersion` as `foreign`, so that the caller can look for a driver.
@@ -205,7 +206,7 @@ class _FileParser:
         value = parse_text(document.text, self._file, document.line)
         kind = value.get("kind")
         if (api_version, kind) == (RESOURCES, SAVED_RUN):
-            return  # `gh run download` puts the file for `nyl recover --from-file` into the checkout
+            return  # not configuration, but a file for `nyl recover --from-file` that `gh run download` put here
         if kind not in kinds:
             raise unknown_kind(kind, api_version, (*kinds, *others), Location(self._file, document.first_line()))
         subject = ValidatedResource(

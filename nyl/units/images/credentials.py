@@ -120,14 +120,18 @@ def docker_directory(variables: Mapping[str, str]) -> Path:
 
 
 def _auth_files(variables: Mapping[str, str], tool: str) -> list[Path]:
-    """Return the auth files of both buildah and Docker, starting with those that `tool` reads."""
+    """Return the auth files of both buildah and Docker, in search order. A repeated file keeps its first position.
+
+    Docker's file comes first for Docker. For buildah, it follows REGISTRY_AUTH_FILE if DOCKER_CONFIG is set, and is
+    last otherwise.
+    """
     home = Path(variables.get("HOME", "/"))
     runtime = variables.get("XDG_RUNTIME_DIR")
     docker = docker_directory(variables) / "config.json"
     files = (
         docker if tool != BUILDAH else None,
         variables.get("REGISTRY_AUTH_FILE"),
-        docker if variables.get("DOCKER_CONFIG") else None,  # its position for buildah, if the variable is set
+        docker if variables.get("DOCKER_CONFIG") else None,
         f"{runtime}/containers/auth.json" if runtime else f"/run/containers/{os.getuid()}/auth.json",
         Path(variables.get("XDG_CONFIG_HOME") or home / ".config", "containers/auth.json"),
         home / ".docker/config.json",

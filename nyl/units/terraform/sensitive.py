@@ -56,8 +56,13 @@ class HeldOutput:
         mask_plan(workdir, plan)
         held.release()
 
-    Standard output is kept in `data` until `release`. Errors are kept separately, until `release_errors`. Only a
-    `UnitContext` can print lines later, through its `sink`. With any other context, no line is delayed.
+    The two streams are held separately:
+
+    * Standard output: `after_progress` prints the progress messages, and holds the rest in `data` until `release`.
+    * Standard error: `from_first_error` holds it from the first error on, and `before_state_is_masked` holds all of it,
+      until `release_errors`. Both replace the context's `sink`, the function that prints a line.
+
+    Only a `UnitContext` has a `sink`. With any other context, no line is delayed.
     """
 
     def __init__(self, context: ExecutionContext) -> None:
@@ -173,7 +178,7 @@ def mask_variables(workdir: Workdir) -> None:
         if (text := workdir.environment.get(f"TF_VAR_{name}")) is not None:
             is_collection = text.lstrip().startswith(("[", "{"))
             members = assignments("value", f"value = {text}".encode()) if is_collection else None
-            values[name] = [text, members]
+            values[name] = [text, members]  # mask the whole text, and each member of a list or map
     for file in variable_files(workdir) if values else ():
         with suppress(OSError, ValueError):  # the tool reports an unreadable file
             assigned = assignments(file.name, file.read_bytes())
@@ -236,10 +241,11 @@ def _show(output: bytes, sink: Sink, masker: Masker) -> None:
 
 
 def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> None:
-    """Mask `values` and `copied` in printed text, and prevent nyl from storing an output that contains `copied`.
+    """Register sensitive values with the unit's masker.
 
-    The tool rejects an unmarked output that derives from a sensitive value. It cannot do so for the values in `copied`,
-    which passed through `terraform_data` and lost their mark.
+    `values` are masked only for display (`masker.hide`). The tool itself rejects an unmarked output that uses them.
+    `copied` are the values in `terraform_data`, whose copies lose their mark, so the tool cannot do that. They become
+    secrets (`masker.add`), which means that nyl also refuses to store an output that contains them.
     """
     context = workdir.context
     display_only = set(_texts(list(values)))
@@ -264,13 +270,16 @@ def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> Non
 
 
 def _public_text(workdir: Workdir) -> str:
-    """Join the names of the environment, the unit, and the module's blocks and attributes. No part of it is masked."""
+    """Join the names of the environment, the unit, and the module's blocks and attributes.
+
+    A value that occurs in this text is not masked, such as the username `database` in a unit of that name.
+    """
     declared = b" ".join(name for text in workdir.module_texts.values() for name in _NAMES.findall(text))
     return f"{workdir.unit.environment} {workdir.unit.name} {_ANY_ADDRESS} {declared.decode()}"
 
 
 def _may_occur_by_chance(text: str, module_source: str) -> bool:
-    """An output can contain a plain word, or text that the module has outside `sensitive()`, without being a copy."""
+    """Return whether an output may contain `text` by chance: it is a word, or a literal outside `sensitive()`."""
     return text.isalpha() or module_source.count(text) > module_source.count(f'sensitive("{text}")')
 
 

@@ -47,7 +47,7 @@ def check_withheld_inputs(
     provider, so it is called only if a withheld variable would have taken effect.
     """
     context = workdir.context
-    if not isinstance(context, UnitContext):
+    if not isinstance(context, UnitContext):  # the check needs the runner's variables, which this class records
         return
     withheld: dict[str, str] = {}
     for name, text in context.runner_variables.items():

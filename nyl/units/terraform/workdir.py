@@ -8,7 +8,8 @@ Terraform or OpenTofu, which Terragrunt may wrap.
 
 Planning must not create a workspace, but most backends create one as soon as a command reads it. So if the workspace
 does not exist, an override file replaces the backend with an empty local state, the *scratch state*. Before a command
-writes state, `with_workspace` restores the real backend and creates the workspace.
+writes state, `with_workspace` restores the real backend and creates the workspace. A plan can also use the scratch
+state if the real state is missing and cannot be created, as with read-only credentials.
 """
 
 import json
@@ -97,8 +98,9 @@ class Purpose(Enum):
     """The operation for which a module is initialized. Terragrunt's `exclude` can forbid `APPLY` and `DESTROY`."""
 
     VALIDATE = "validate"
-    """The caller runs `init`, without the backend."""
+    """Skips `init`. The caller runs it, without the backend."""
     INSPECT = "inspect"
+    """Any operation other than these three, such as a plan."""
     APPLY = "apply"
     DESTROY = "destroy"
 
@@ -129,7 +131,7 @@ class Workdir(Struct, frozen=True, dict=True):
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
-    """False while commands use the scratch state, because the workspace or its state does not exist."""
+    """False while commands use the scratch state. Either the workspace is missing, or only its state is."""
     terragrunt: "TerragruntSession | None" = None
 
     @property
@@ -421,7 +423,7 @@ def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     if how.purpose is Purpose.VALIDATE:
         return workdir
     locked_before_init = locked_providers(workdir.folder)
-    # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts.
+    # The pg backend creates its schema during `init`, and PostgreSQL rejects concurrent attempts, so run one at a time.
     may_use_pg = any(b'"pg"' in text for text in workdir.module_texts.values())
     workdir = _run_init(workdir, exclusive=may_use_pg, may_lack_state=how.may_lack_state)
     check_backend(workdir.backend, workdir.workspace, spec.get("backendType"))
@@ -442,6 +444,7 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
+    # Some teardowns, such as a preview's, ignore the `exclude` blocks of the deployed commit.
     obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
@@ -465,7 +468,11 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
 
 
 def _run_init(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Workdir:
-    """Run `init` with the shared plugin cache. With `exclusive`, it locks the cache, so that other units wait."""
+    """Run `init` with the shared plugin cache. `exclusive` holds the cache's lock, so that other units wait.
+
+    If `may_lack_state` is set and the state cannot be created, the result has `workspace_exists=False`. The caller
+    then sets up the scratch state.
+    """
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
         workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
@@ -513,7 +520,8 @@ def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     in_declared = workdir.init(*arguments)
     if in_declared.exit_code == 0:
         return in_declared
-    # Both failed. If only the default workspace lacks a state, its error would hide why the unit's cannot be read.
+    # Both failed. If the default workspace merely has no state and the unit's workspace exists, the second error is
+    # the one that explains the failure.
     if cannot_create_state(in_default) and not _lacks_workspace(workdir):
         return in_declared
     return in_default

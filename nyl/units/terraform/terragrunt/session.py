@@ -65,7 +65,13 @@ _EXCLUSION_FIXES = {
 _SUMMARY = re.compile(r"(\d+ )?errors? occurred:|\w+ invocation failed in ")
 """The start of the text in which Terragrunt repeats the errors."""
 _Run = Callable[[NativeCommand], ToolResult]
+"""Starts a process and waits for its result."""
 _Call = Mapping[str, Any]
+"""The relay's record of a call of the tool, with its `directory`, `arguments` and environment (`variables`).
+
+`status` is the tool's exit code, or None if it did not finish. `unplanned` lists the settings that differ between an
+apply and its plan. If there are any, the relay does not start the tool.
+"""
 
 
 class TerragruntSession:
@@ -131,7 +137,7 @@ class TerragruntSession:
                 f"Terragrunt skipped `{terragrunt_command}`, because of an `exclude` block, `skip` or an ignored "
                 f"error; change {self.config.path}"
             )
-        if call is not None and call["unplanned"]:  # the relay did not start the tool
+        if call is not None and call["unplanned"]:
             raise _before_any_effect(
                 f"`apply` would not use the same variables as the plan, because of {', '.join(call['unplanned'])}; "
                 "add `plan` to the `commands` of the hook or `extra_arguments`, or move the values to `inputs`"
@@ -141,6 +147,7 @@ class TerragruntSession:
         return self._tool_result(command, rest, result, call)
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
+        """Put the tool's exit code into Terragrunt's `result`. After a plan, also set `var_options`."""
         status = 0 if call is None else call["status"]
         if status is None or status < 0:  # the tool did not finish, or a signal killed it
             return replace(result, exit_code=None, signal=-status if status else None)
@@ -154,7 +161,7 @@ class TerragruntSession:
 
     def check_not_excluded(self, command: str) -> None:
         """Raise TerraformError if `run --all` would skip `apply` or `destroy`. A single run ignores `exclude`."""
-        if not (self.config.blocks("exclude") or self.config.unread):
+        if not (self.config.blocks("exclude") or self.config.unread):  # a file that nyl cannot read may have a block
             return
         if evaluate_exclusion(self._terragrunt, self._context, self._directory, command):
             raise _before_any_effect(f"an `exclude` block skips `{command}`; {_EXCLUSION_FIXES[command]}")
@@ -220,6 +227,7 @@ class TerragruntSession:
         return self.variables.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
 
     def _saved_plan_settings(self) -> dict[str, Any]:
+        """Tell the relay how to compare an apply with its plan: skip the `shared` variables, and check `options`."""
         return {"is_teardown": self._is_destroying, "shared": shared_variables(self.config), "options": STOPPING}
 
     def _install_relay(self) -> None:
@@ -234,10 +242,15 @@ class TerragruntSession:
     def _invocation(
         self, arguments: Sequence[str], variables: Mapping[str, str], tool_command: str | None, **relay_settings: Any
     ) -> NativeCommand:
-        """Build `terragrunt run -- ARGUMENTS`. The relay runs the tool's `command`, unless that is None."""
+        """Build `terragrunt run -- ARGUMENTS`.
+
+        When Terragrunt passes `arguments` to the relay, it runs `tool_command` in place of their first word, such as
+        `apply` for `destroy`. If `tool_command` is None, the relay only records the call.
+        """
         environment = {**self._context.variables, **variables}
         settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
-        # The relay recognizes nyl's call by these words. Terragrunt may also run a plain `init` for a dependency.
+        # The relay recognizes nyl's call by its first word. `init` needs its first option too, because Terragrunt may
+        # also run a plain `init` for a dependency.
         expected = arguments[: 2 if tool_command == "init" else 1]
         added = {
             relay.SETTINGS: json.dumps({**settings, **relay_settings, "expected": expected, "command": tool_command}),
@@ -258,7 +271,7 @@ class TerragruntSession:
         return NativeCommand(argv, {**variables, **_SETTINGS, **added}, self._directory)
 
     def _run_recorded(self, start: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
-        """Run a command, and return its result with the relay's record, or None if Terragrunt never called the tool."""
+        """Run Terragrunt, and return its result and the relay's record. That is None if it never called the tool."""
         file = self._records / relay.CALL
         file.unlink(missing_ok=True)
         result = start(invocation)
@@ -290,6 +303,7 @@ class TerragruntSession:
 
 
 def _check_plan_mode(added: Sequence[str]) -> None:
+    """Raise TerraformError if the arguments that Terragrunt has `added` to `plan` change its mode."""
     for option in ("destroy", "refresh-only"):
         matching = " ".join(word for word in added if word.lstrip("-").startswith(option))
         is_enabled = options_in(matching).get(option)
@@ -298,12 +312,13 @@ def _check_plan_mode(added: Sequence[str]) -> None:
 
 
 def _variable_options(words: Sequence[str]) -> tuple[str, ...]:
+    """Return the variable options as single words, such as `-var=a=1` for `-var a=1`."""
     joined = (f"{word}={value}" if word in ("-var", "-var-file") else word for word, value in pairwise([*words, ""]))
     return tuple(word for word in joined if word.startswith(("-var=", "-var-file=")))
 
 
 def evaluate_exclusion(program: Path, context: ExecutionContext, directory: Path, command: str) -> Exclusion | None:
-    """Ask Terragrunt whether an `exclude` block skips `apply` or `destroy` in a directory. Raises TerraformError."""
+    """Return an `Exclusion` if Terragrunt finds an `exclude` block that skips `command`. Raises TerraformError."""
     argv = [str(program), "find", "--json", "--exclude"]
     result = context.run(argv, variables=_FIND_SETTINGS, cwd=directory, capture_stdout=True)
     try:
