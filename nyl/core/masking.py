@@ -5,6 +5,7 @@
 A secret is masked in all its *forms*: the whole value and each line, in the encodings that tools print. The *members*
 of a JSON or HCL secret, which are the strings inside it, are masked too.
 
+`Masker` treats all its values as secrets. A unit's `DisplayMasker` also masks values that its outputs may contain.
 Suppose that a unit receives a password, and its tool prints it:
 
 1. `tool_masker` creates the unit's `DisplayMasker`. A driver may add more values, such as Terraform's sensitive ones.
@@ -43,7 +44,10 @@ MASK = "***"
 SHORTEST_MASKED = 4
 """Shorter values are never masked, because that would hide ordinary text."""
 SHORTEST_RUNNER_VALUE = 6
-"""The minimum length for masking a `TF_VAR_*` value, or a line or member of a secret variable."""
+"""The minimum length for masking a `TF_VAR_*` value, or a line or member of a secret variable.
+
+A secret variable whose whole value is shorter counts only as a whole word in reports and in `Masker.ranges`.
+"""
 
 _SHORTEST_DISTINCTIVE = 8
 """A string of this length is unlikely to occur by chance."""
@@ -82,10 +86,7 @@ _maskers_lock = threading.Lock()
 
 
 class Masker:
-    """Masks a run's secrets in the encodings that tools commonly print. Thread-safe.
-
-    Each line of a secret is masked separately, as are its base64, hexadecimal, URL, JSON and HTML encodings.
-    """
+    """Masks secrets as written, and in their base64, hexadecimal, URL, JSON and HTML encodings. Thread-safe."""
 
     def __init__(self, secrets: Iterable[str] = ()) -> None:
         self._lock = threading.Lock()
@@ -134,9 +135,9 @@ class Masker:
         ]
 
     def split(self, text: str) -> tuple[str, str]:
-        """Split streamed text into a masked prefix and a remainder that may contain the start of a secret.
+        """Mask a chunk of streamed text. Return the part that can be printed, and the remainder to hold back.
 
-        The remainder is shorter than the longest encoded secret.
+        The remainder may contain the start of a secret, so prepend it to the next chunk. It is shorter than `longest`.
         """
         known = self._secrets_to_mask()
         # A secret that starts at or after this position may continue in the next chunk.
@@ -170,7 +171,7 @@ class Masker:
     def without_requests(self) -> "Masker":
         """Return a plain `Masker`, for data that two jobs compare.
 
-        It omits the `add-mask` values that a `DisplayMasker` shares, because they depend on which units have run.
+        It omits the values that were passed to `DisplayMasker.request`, because they depend on which units have run.
         """
         return Masker(self._known.secrets)
 
@@ -179,7 +180,7 @@ class Masker:
 
 
 class _TextMasker(Masker):
-    """Also applies `hidden_in_display`, so its results must never be hashed or compared."""
+    """A `Masker` for text that people read. It applies `hidden_in_display`, so never hash or compare its results."""
 
     def _secrets_to_mask(self) -> "_SecretSet":
         return self._known.for_display
@@ -208,9 +209,9 @@ class DisplayMasker(Masker):
         self.secrets = secrets
         """Masks only the secrets, for `reveals`."""
         self.portable = Masker(secrets._known.secrets)
-        """Masks addresses. It omits secret variables, which differ between the jobs that plan and apply."""
+        """Masks resource addresses alike in every job. It omits secret variables, which differ between jobs."""
         self.unhashable = Masker(secrets._known.secrets)
-        """Masks an address before it is hashed, because a published hash would allow someone to guess a secret."""
+        """Masks what must not enter the hash in `mask_address`, because a secret could be guessed from its hash."""
         self._names = names
         self._cached = _CombinedSecrets(own=self._known, requested=(), combined=self._known)
 
@@ -223,7 +224,7 @@ class DisplayMasker(Masker):
         """Mask values in text and in resource addresses, but allow them in outputs."""
         super().add(*values)
         self.portable.add(*values)
-        # A hidden value that is also a secret, or a member of one, must not be hashed either.
+        # Terraform may report a secret, or a member of one, as a sensitive value. Keep it out of the hash all the same.
         secrets_and_members = {text for secret in self.secrets._known.secrets for text in _with_members(secret)}
         self.unhashable.add(*secrets_and_members.intersection(values))
 

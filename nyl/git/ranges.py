@@ -57,14 +57,22 @@ def commit_range(remote: RefStore, old: str, new: str) -> CommitRange | None:
 def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, CommitNode] | None:
     """Return the commits that `tip` contains and `other` does not, or None if their history is unavailable.
 
-    Each round walks the shallow clone's graph from `tip`, and then fetches the first thing that the result lacks.
+    A shallow clone knows only part of the history. Each round therefore walks the known commits from `tip`, takes the
+    first of these steps that applies, and starts over:
+
+    1. If the walk reached unknown commits, fetch their history until it joins that of `other`.
+    2. If walked commits have no title, fetch them again. A graph that nyl 0.5.0 saved has no titles.
+    3. Search the history of `other` for the oldest walked commits, because its unfetched part may contain them.
+
+    When no step remains, the walked commits are the result.
     """
-    requested = set[str]()
-    checked_against_other = set[str]()
+    requested = set[str]()  # the commits that steps 1 and 2 have tried to fetch
+    checked_against_other = set[str]()  # the commits that step 3 has searched for
     while True:
         graph = CommitGraph(remote.repository)
         tip_history = graph.ancestors([tip])
         other_history = graph.ancestors([other])
+        # The first round's search also fetches `other`. If it is still unknown after that, it is unavailable.
         is_first_round = not (requested or checked_against_other)
         is_other_unknown = other not in graph and other not in tip_history
         if is_other_unknown and not is_first_round:
@@ -72,20 +80,18 @@ def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, Commit
         walked = _walk(graph.nodes(tip_history - other_history), tip)
         parents = {parent for node in walked.values() for parent in _followed_parents(node)}
         unknown = {tip, *parents} - walked.keys() - other_history
-        # nyl 0.5.0 recorded commits without their titles.
         untitled = {commit for commit, node in walked.items() if node.title is None}
         has_failed_fetch = not requested.isdisjoint(unknown | untitled)
         if has_failed_fetch:
             return None
+        # Each search adds the commits that it fetches to the graph. With `refs=()`, it never fetches whole branches.
         if unknown:
-            # The walk stopped before it joined the history of `other`. The search adds the commits to the graph.
             search_history(remote, other, unknown, refs=())
             requested |= unknown
         elif untitled:
             remote.request_graph(untitled, depth=1)
             requested |= untitled
         elif unchecked := _oldest_commits(walked, other) - checked_against_other:
-            # `other` may still contain these commits, through history that is not fetched yet.
             if any(search_history(remote, commit, [other], refs=()) is None for commit in unchecked):
                 return None
             checked_against_other |= unchecked
@@ -94,7 +100,7 @@ def _commits_only_in(remote: RefStore, tip: str, other: str) -> dict[str, Commit
 
 
 def _oldest_commits(walked: Mapping[str, CommitNode], other: str) -> set[str]:
-    """Return the walked commits that have no walked parent, except for the children of `other`."""
+    """Return the walked commits that have no walked parent. Skip the children of `other`, which it cannot contain."""
     walked_or_other = {other, *walked}
     return {commit for commit, node in walked.items() if walked_or_other.isdisjoint(node.parents)}
 

@@ -94,6 +94,7 @@ class GroupSpec(Struct, frozen=True):
 
     value: Mapping[str, Any]
     subject: ValidatedResource
+    """The group's name, file and lines, for building errors."""
 
 
 class _CachedSpec(Struct, frozen=True):
@@ -108,7 +109,7 @@ SpecOf = Callable[[GroupDocument], GroupSpec | None]
 def render_groups(
     declarations: Declarations, target: EffectiveTarget, problems: Problems, specs: SpecOf | None = None
 ) -> dict[str, ApplicationGroup]:
-    """Render the selected groups, including disabled ones. Skip empty specs and add errors to `problems`."""
+    """Return the selected groups by name, including disabled ones. Skip empty specs and add errors to `problems`."""
     groups = {}
     for document in selected_groups(declarations, target.target):
         try:
@@ -132,7 +133,7 @@ def render_group(
     if spec is None:
         return None
     value = spec.value
-    is_preview = bool(target.target.copy_of)
+    is_preview = bool(target.target.copy_of)  # a preview deploys a copy of a declared target
     if is_preview:
         value = {**value, **_preview_fields(value)}
     return ApplicationGroup(
@@ -209,7 +210,7 @@ class GroupSpecCache:
     """Caches one target's group specs. Schema validation would otherwise dominate a no-change render."""
 
     def __init__(self, cache: Cache, target: EffectiveTarget) -> None:
-        format_version = f"{__version__}/2"
+        format_version = f"{__version__}/2"  # increase the number when `_CachedSpec` changes
         self._table = CacheTable[_CachedSpec | None](cache, "group-specs", format_version, _CachedSpec | None)
         self._templates = target.templates
         self._context = digest_of(target.context)
@@ -253,6 +254,7 @@ def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | N
         problems.add(problem)
     problems.raise_any()
     if value.get("enabled", True):
+        # Check that the values which `{{ ... }}` inserts arrive unchanged. Errors are raised, and warnings are dropped.
         inserted_value_problems = templates.problems(template)
         report_problems(inserted_value_problems, template.location(1))
     return GroupSpec(value, subject)
@@ -413,6 +415,7 @@ def _check_revision(revision: str, location: Location) -> None:
 
 
 def _source_path(document: GroupDocument, source: Mapping[str, Any], folder: str, location: Location) -> str:
+    """Return `source.path`, or else `applications/<group>`. For a local source, `OWN_FOLDER` changes that default."""
     if "path" in source:
         return local_path(source["path"], folder, location)
     directory, name = posixpath.split(document.location.file)

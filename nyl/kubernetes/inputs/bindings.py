@@ -126,7 +126,7 @@ class BindingContext(Struct, frozen=True):
         )
 
     def place(self, pointer: str) -> Location:
-        """Return the file and line of a JSON pointer into the target."""
+        """Convert a place, such as `Binding.place`, to its file and line."""
         return Location(self.target.location.file, self.subject.line_of(pointer))
 
     def error(self, code: Code, place: str, sentence: str, fix: str) -> NylError:
@@ -134,7 +134,7 @@ class BindingContext(Struct, frozen=True):
         return resource_error(self.subject, place, sentence, fix, code)
 
     def sentence(self, code: Code, place: str, sentence: str, fix: str) -> NylError:
-        """Like `error`, but for a complete sentence: only the file and line precede it."""
+        """Build an error from a complete sentence. Unlike in `error`, only the file and line precede it."""
         location = self.place(place)
         return NylError(code, f"{location}: {sentence}", fix, location=location)
 
@@ -165,6 +165,7 @@ def _source(context: BindingContext, place: str, kind: str, fields: Any, owner: 
         return FromFile(path, pointer)
     if kind == "fromPublication":
         return FromPublication(path, pointer, fields.get("carryFileFromWorktree"))
+    # The remaining kind is `fromGit`.
     if path.startswith("/") or any(part in ("", ".", "..") or part.lower() == ".git" for part in path.split("/")):
         sentence = f"must be a path inside the repository, not {describe_input_value(path)}."
         fix = "use a path relative to that repository's root, such as `staging/sizing.json`"

@@ -120,8 +120,8 @@ def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey
             case [kind, namespace, name]:
                 keys[file] = ObjectKey(kind, namespace, name)
             case [kind, name]:
-                # With the kind's CRD, nyl gives every namespaced object a namespace. So this one counts as
-                # cluster-scoped if the target has a CRD of its group. Otherwise the destination namespace is assumed.
+                # The path has no namespace. If the target has a CRD of this API group, nyl would have added one to a
+                # namespaced object, so this one is cluster-scoped. Otherwise, assume the destination namespace.
                 is_cluster_scoped = kind.partition(".")[2] in defined_groups
                 keys[file] = ObjectKey(kind, "" if is_cluster_scoped else destination, name)
     return keys

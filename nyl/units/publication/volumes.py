@@ -4,8 +4,10 @@ Suppose that a rollback removes a PersistentVolumeClaim. Argo CD prunes it, unle
 `Prune=false`. If its whole Application is removed, the option `Delete` applies instead. A plan uses two functions:
 
 * `removed_volumes` finds the *volumes*: the objects whose deletion can lose data, so that a rollback waits. They
-  include claims, CRDs, Namespaces and objects of unknown kinds, such as an operator's database.
+  include PVCs, CRDs, Namespaces and objects of unknown kinds, such as an operator's database.
 * `kept_addresses` finds the objects that stay in the cluster, so that a report can list them separately.
+
+Both identify an object by its *address*, such as `Deployment.apps prod/web`.
 """
 
 from collections.abc import Iterable, Mapping

@@ -75,6 +75,7 @@ def check_backend(backend: Backend, workspace: str, wanted_type: str | None) -> 
         raise TerraformError(
             f"spec.backendType is {wanted_type}, but the module declares {backend.type}; remove one of them"
         )
+    # The local backend stores the default workspace's state at `path`, and the others under `workspace_dir`.
     setting = "path" if workspace == DEFAULT_WORKSPACE else "workspace_dir"
     if backend.type == "local" and not Path(backend.settings.get(setting, "")).is_absolute():
         fix = f"set spec.backend.{setting} to an absolute path, or use a remote backend"
@@ -101,21 +102,26 @@ def plugin_cache_for_init(
 ) -> Iterator[Mapping[str, str]]:
     """Yield the environment variables that give an `init` safe use of the cache. Raises TerraformError or OSError.
 
-    An `init` that is expected to download providers keeps the shared cache locked, so that other units wait and reuse
-    them. Any other `init` runs in parallel, on a private cache of symlinks to the shared packages.
+    Usually `init` runs in parallel with others, on a *private* cache of symlinks to the shared packages. It keeps the
+    shared cache locked instead in these cases:
 
-    `exclusive` keeps the lock in any case. Unless `readonly`, the module's lock file gets the checksums that `init`
-    needs to accept the cached packages.
+    * It is expected to download providers, so other units should wait and reuse them. This includes the first `init`
+      on a machine, and one whose lock file lists a provider that the cache cannot supply.
+    * The unit sets one of the `cache_variables` itself, so its choice of cache is kept.
+    * The caller passes `exclusive`, for example because the pg backend cannot create its schema concurrently.
+
+    Unless `readonly`, the module's lock file gets the checksums that `init` needs to accept the cached packages.
     """
     cache = _shared_cache(context)
     lock_file = module / LOCK_FILE
     first_init_marker = cache.with_name("plugins-used")
     archives = cache.with_name(ARCHIVES)
     unit_configures_cache = not context.variables.keys().isdisjoint(cache_variables(context))
+    # The unit's own cache, which may be relative to the module, or else the shared one.
     configured_cache = module / (context.variables.get("TF_PLUGIN_CACHE_DIR") or cache)
     with lock_plugin_cache(context):
         packages = _packages(cache)
-        # Both sets have provider versions: those cached with a checksum that the lock file lacks, and those not cached.
+        # A provider version is *mismatched* if it is cached, but the lock file does not accept the cached package.
         mismatched = complete_lock_file(lock_file, configured_cache, archives, readonly=readonly)
         cached = set(map(_without_platform, packages))
         missing = {entry.name for entry in read_lock_file(lock_file)} - cached

@@ -7,10 +7,15 @@
 3. A version file, such as `.terraform-version`.
 
 `find_binary` then searches PATH and the version managers' directories. Without a version, the unit runs the one that a
-shell would run. An executable is either *direct* (the tool itself), a wrapper script, or a version manager's shim,
-which can be a script or a native program.
+shell would run. An executable is *native* if it is not a script, and *direct* if it is the tool itself:
 
-The module also defines `TerraformError`, which all operations of the Terraform driver raise.
+    Executable                    Native    Direct
+    Terraform's own release       yes       yes
+    a shim of mise or tenv        yes       no
+    a wrapper script              no        no
+
+`var_command` and `may_hold_ephemeral_variables` then tell how to pass variables to the selected version. The module
+also defines `TerraformError`, which all operations of the Terraform driver raise.
 """
 
 import glob
@@ -57,7 +62,7 @@ Above the memory limit Go collects as often as necessary, so large plans need no
 """
 _PARSED_COMMANDS = ("version", "show", "output", "workspace_list", "state_pull")
 PRIVATE = {"TF_CLI_ARGS": "", **{f"TF_CLI_ARGS_{command}": "" for command in _PARSED_COMMANDS}}
-"""Environment variables that clear the user's extra arguments for the commands whose output nyl parses."""
+"""Environment variables for nyl's own queries, whose output it parses. They clear the user's extra arguments."""
 _VERSION_FIELD = re.compile(rb'"terraform_version":\s*"([\w.+-]+)"')
 _MAIN_PACKAGE = {
     "terraform": "github.com/hashicorp/terraform",
@@ -107,7 +112,10 @@ _VERSION_MANAGERS = {
         ("{product}/{version}/{program}", "{product}/{version}/bin/{program}"),
     ),
 }
-"""The possible root directories of each version manager, and the paths of an executable in them."""
+"""Each version manager -> (its possible root directories, the paths of an executable in a root).
+
+`installed_versions` fills in the placeholders, with a result such as `/home/me/.tenv/OpenTofu/1.9.0/tofu`.
+"""
 _ANY_VERSION = "[0-9]*.[0-9]*.[0-9]*"
 _MAX_LISTED = 8
 
@@ -226,7 +234,8 @@ def _with_file_version(program: str, unit: ResolvedUnit, context: ExecutionConte
 def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, folder: Path | None = None) -> Binary:
     """Select `spec.version`, or else the version that a shell would run in the module directory. Raises TerraformError.
 
-    A script may alter output and exit codes, so a native executable of the same version later on PATH is preferred.
+    If the first executable on PATH is a script, it may alter output and exit codes. A native executable later on PATH
+    is therefore used instead, provided that both report the same version.
     """
     paths = list(_on_path(program, context.variables))
     native = next((path for path in paths if not is_script(path)), None)
@@ -239,7 +248,7 @@ def find_binary(program: str, unit: ResolvedUnit, context: ExecutionContext, fol
     first = Binary(program, paths[0])
     if native == first.path:
         return first
-    if native is not None:
+    if native is not None:  # `first` is a script
         script_version = _VERSION_FIELD.search(_version_output(first, unit, context, folder))
         native_version = query_version(Binary(program, native), unit, context, folder)
         if script_version and script_version[1].decode() == native_version:
@@ -336,7 +345,7 @@ def planned_by(file: Path) -> str | None:
 
 
 def release(version: str) -> tuple[int, ...]:
-    """Parse a version for comparisons: `1.9.0-beta1` becomes `(1, 9, 0)`."""
+    """Return a version's release numbers, for comparisons: `1.9.0-beta1` becomes `(1, 9, 0)`."""
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
@@ -376,6 +385,7 @@ def _find_version(
 ) -> Binary:
     """Return the first executable that reports `spec.version`. Raises TerraformError."""
     wanted = unit.spec["version"]
+    # The tool receives only `context.variables`, but locating it may need others, such as TENV_ROOT.
     runner_variables = context.runner_variables if isinstance(context, UnitContext) else {}
     variables = {**runner_variables, **context.variables}
     found: dict[Path, str] = {}  # describes each other executable for the error message

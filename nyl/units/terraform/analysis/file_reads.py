@@ -6,6 +6,9 @@ The evaluator passes each path that it finds to a method of `FileReads`, and cal
     file("policies/${unknown}.json")    adds every match to `possible`
     file(unknown)                       adds the call's location to `unbounded`
 
+`required` and `possible` have files in Git, and become the unit's inputs. `needed` and `optional` have paths that Git
+may lack, so that nyl can report a module that reads an ignored file such as `dist/app.zip`.
+
 Two characters in a path are placeholders. `ANY` stands for unknown text, and `CLONE` for the absolute path of the
 repository root, which differs between machines.
 """
@@ -33,6 +36,7 @@ _SUBMODULE = "160000"
 _GLOB_TOKEN = re.compile(r"\*\*/|\*\*|\[[^\]]+\]|\\.|.", re.DOTALL)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]", ANY: ".*"}
 _MAX_DECODED_BYTES = 32 * 1024
+"""The content of a larger JSON or YAML file is treated as unknown."""
 _FILE_CALL = re.compile(rb"[$%]\{.*\b(?:template)?file\w*\s*\(", re.DOTALL)
 """Matches a template that may read a file, as in `${filebase64(`."""
 
@@ -41,7 +45,8 @@ class FileReads:
     """The files that a root module reads.
 
     Paths in the configuration are relative to `root`, the root module's directory. Collected and returned paths are
-    relative to the repository root. `listed` has the files from those entries of `spec.files` that select no module.
+    relative to the repository root. `listed` has the data files in `spec.files`: with `files: [app, data/*.json]`,
+    the JSON files but not the module `app`.
     """
 
     def __init__(self, tree: SourceTree, root: str, program: str, listed: frozenset[str] = frozenset()) -> None:
@@ -62,7 +67,7 @@ class FileReads:
 
         # Paths and patterns from the configuration, which need not exist:
         self.sought: set[str] = set()
-        """All that were looked up."""
+        """Every path that was looked up, whether or not it was read."""
         self.needed: set[str] = set()
         """Those that the module depends on: each file that a function reads, and unmatched modules and patterns."""
         self.optional: set[str] = set()
@@ -128,7 +133,10 @@ class FileReads:
         return modules
 
     def file(self, path: str, location: Location, *, optional: bool) -> list[str]:
-        """Add and return the files that a function can read. If `optional`, a missing file causes no error."""
+        """Add and return the files that a function can read. If `optional`, a missing file causes no error.
+
+        A partly unknown path can match many files. Unless it is `optional`, `spec.files` can narrow them down.
+        """
         located = self._locate(path, location)
         if located is None:
             return []
@@ -211,7 +219,7 @@ class FileReads:
         """
         if path.startswith(("/", "~")):  # needs no warning, because it means the same in any checkout
             return None
-        # In "${path.module}${var.name}" the unknown part begins with the separator.
+        # In "${path.module}${var.name}" the unknown part begins with a slash. Insert it after `.`, `..` or `CLONE`.
         with_separator = re.sub(rf"((?:^|/)\.\.?|{CLONE})(?={ANY})", r"\1/", path)
         absolute = self.absolute(with_separator)
         if not absolute.startswith(CLONE):
@@ -220,7 +228,7 @@ class FileReads:
             return None
         located = re.sub(f"{ANY}+", ANY, absolute[len(f"{CLONE}/") :])
         self.sought.add(located)
-        # In "${path.module}/${var.file}" the unknown part is a whole relative path and may begin with `..`.
+        # In "${path.module}/${var.file}" the unknown part may begin with `..`, so it could refer to any file.
         directory, unknown, rest = located.partition(ANY)
         is_whole_segment = bool(unknown) and rest[:1] in ("", "/")
         follows_module_directory = directory.rstrip("/") in self.loaded
