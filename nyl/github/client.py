@@ -153,19 +153,18 @@ class GitHub:
 
     def ask(self, asked: Asked, call: Callable[[], _T]) -> _T:
         """Send an idempotent request, retrying if its outcome is unknown."""
-        failure: NoClearAnswer
+        failures: list[NoClearAnswer] = []
 
-        def pause(seconds: float) -> None:
-            # `attempts` calls this only between attempts, when `failure` is the previous attempt's error.
+        def wait_before_retry(seconds: float) -> None:
             if not self.wait(seconds):
-                raise failure
+                raise failures[-1]
 
-        for _ in attempts(pause, _ATTEMPTS, NETWORK):
+        for _ in attempts(wait_before_retry, _ATTEMPTS, NETWORK):
             try:
                 return self.send(asked, call)
             except NoClearAnswer as error:
-                failure = error
-        raise failure
+                failures.append(error)
+        raise failures[-1]
 
     def send(self, asked: Asked, call: Callable[[], _T]) -> _T:
         """Send a request that must not take effect twice. Raises NoClearAnswer if its outcome is unknown.

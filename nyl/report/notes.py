@@ -57,32 +57,31 @@ def row_notes(
     A unit has a `reason` to run, and a `detail` about its verdict, such as an error. The notes avoid repeating a detail
     that is in the `diagnostics`. Turn off `with_reason` if the progress output has already shown the reason.
     """
-    # The status page may be public, so its notes must not quote tool output or values.
-    if medium is Medium.STATUS_PAGE:
-        return _public_note(unit)
-
-    notes: list[str] = []
-    if unit.moved_from and medium is Medium.TERMINAL:
-        notes.append(f"renamed from `{unit.moved_from}`")
-    elif unit.moved_from:
-        notes.append(f"moved from {unit.moved_from}")
-
-    if medium is Medium.MARKDOWN:
-        notes += _markdown_reasons(unit)
-    elif medium is Medium.TERMINAL:
-        notes.append(_terminal_reason(unit, diagnostics, with_reason=with_reason))
-    elif with_reason:
-        notes.append(reason_text(unit))
-    elif unit.detail:
-        notes.append(pointer_to(unit.detail, diagnostics) or detail_text(unit))
-    notes.append(removal_text(unit))
-
-    # `nyl_version` is set if another version of nyl deployed the unit. On a terminal, only `nyl status` shows it.
-    is_status = isinstance(unit.verdict, UnitState)
-    if unit.nyl_version and (is_status or medium is not Medium.TERMINAL):
-        label = "receipt written by" if medium is Medium.PIPE else "deployed with"
-        notes.append(f"{label} nyl {unit.nyl_version}")
+    match medium:
+        case Medium.STATUS_PAGE:
+            return _public_note(unit)
+        case Medium.MARKDOWN:
+            reasons = _markdown_reasons(unit)
+        case Medium.TERMINAL:
+            reasons = [_terminal_reason(unit, diagnostics, with_reason=with_reason)]
+        case Medium.PIPE:
+            reasons = [_piped_reason(unit, diagnostics, with_reason=with_reason)]
+    notes = [_rename_note(unit, medium), *reasons, removal_text(unit), _version_note(unit, medium)]
     return "; ".join(filter(None, notes))
+
+
+def _rename_note(unit: UnitReport, medium: Medium) -> str:
+    if not unit.moved_from:
+        return ""
+    return f"renamed from `{unit.moved_from}`" if medium is Medium.TERMINAL else f"moved from {unit.moved_from}"
+
+
+def _version_note(unit: UnitReport, medium: Medium) -> str:
+    is_status_command = isinstance(unit.verdict, UnitState)
+    if not unit.nyl_version or (medium is Medium.TERMINAL and not is_status_command):
+        return ""
+    label = "receipt written by" if medium is Medium.PIPE else "deployed with"
+    return f"{label} nyl {unit.nyl_version}"
 
 
 def _public_note(unit: UnitReport) -> str:
@@ -100,6 +99,14 @@ def _public_note(unit: UnitReport) -> str:
     if unit.retryable:
         notes.append("retryable")
     return ", ".join(filter(None, notes))
+
+
+def _piped_reason(unit: UnitReport, diagnostics: Sequence[Diagnostic], *, with_reason: bool) -> str:
+    if with_reason:
+        return reason_text(unit)
+    if not unit.detail:
+        return ""
+    return pointer_to(unit.detail, diagnostics) or detail_text(unit)
 
 
 def _terminal_reason(unit: UnitReport, diagnostics: Sequence[Diagnostic], *, with_reason: bool) -> str:

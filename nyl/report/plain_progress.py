@@ -167,9 +167,9 @@ class PlainProgress:
         self._unit_output = unit_output
         self._steps_at_once = steps_at_once
         self._arrangement = arrangement or InOrder()
-        self._heartbeat_delay = first_word
-        self._has_written = False
+        self._next_heartbeat_after = first_word
         self._heartbeat_interval = silence
+        self._has_written = False
         self._work = WorkProgress()
         self._started = clock.monotonic()
         self._last_write = self._started
@@ -212,9 +212,9 @@ class PlainProgress:
         while True:
             with self._lock:
                 now = self._clock.monotonic()
-                if now - self._last_write >= self._heartbeat_delay:
+                if now - self._last_write >= self._next_heartbeat_after:
                     self._write(self._arrangement.aside([self._heartbeat_line(now)]), now)
-                wait = min(self._last_write + self._heartbeat_delay - now, self._heartbeat_interval)
+                wait = min(self._last_write + self._next_heartbeat_after - now, self._heartbeat_interval)
             if self._closed.wait(max(wait, 0.01)):
                 return
 
@@ -232,7 +232,7 @@ class PlainProgress:
                 self._stream.write(f"{line}\n")
                 self._last_write = now
                 self._has_written = True
-                self._heartbeat_delay = self._heartbeat_interval
+                self._next_heartbeat_after = self._heartbeat_interval
             self._stream.flush()
         except (OSError, ValueError):
             self._closed.set()  # continue without progress if the stream closes

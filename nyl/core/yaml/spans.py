@@ -19,10 +19,12 @@ PLACEHOLDER = "\ufdd0"
 
 # The tokens of both styles. An alternative without a named group matches text to skip.
 _SHARED_TOKENS = (
-    r"(?P<comment>(?<![^ \t\n])#.*)|(?P<alias>\*[\w-]+)"
+    r"(?P<comment>(?<![^ \t\n])#.*)"
+    r"|(?P<alias>\*[\w-]+)"
     r"|[&!][^\s,\[\]{}]*"  # an anchor or a tag
     r"|^(?P<document>---|\.\.\.)(?!\S)"
-    r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')|(?P<open>[\[{])|(?P<close>[\]}])"""
+    r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')"""
+    r"|(?P<open>[\[{])|(?P<close>[\]}])"
 )
 # One line of a plain scalar, up to `: ` or ` #`.
 _PLAIN = r"(?>(?:[^ \t\n:]|:(?=[^ \t\n])|[ \t]++(?![#\n]|:\s|\Z))+)"
@@ -37,7 +39,7 @@ _FLOW_TOKEN = re.compile(rf"""{_SHARED_TOKENS}|(?<=["']):|(?![ \t\n])(?P<plain>{
 _KEY_COLON = re.compile(r"[ \t]*:(?!\S)")
 _NEXT_LINE_INDENT = re.compile(r"(?: *\n)+( *)")
 # Group 1 is a surrogate pair, such as `\ud83d\ude00`. Other escapes match too, so that `\\` is consumed as a whole.
-_ESCAPE = re.compile(r"(\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})|\\.")
+_ESCAPE = re.compile(r"(?P<pair>\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})|\\.")
 
 
 class Span(Struct, frozen=True):
@@ -59,8 +61,11 @@ def scan_spans(text: str) -> Iterator[Span]:
         kind = token.lastgroup
         start, position = token.span()
         is_key = _KEY_COLON.match(text, position) is not None
-        if kind in ("open", "close", "document"):
-            flow_depth = {"open": flow_depth + 1, "close": max(flow_depth - 1, 0), "document": 0}[kind]
+        if kind in ("open", "close"):
+            flow_depth = flow_depth + 1 if kind == "open" else max(flow_depth - 1, 0)
+            continue
+        if kind == "document":
+            flow_depth = 0
             continue
         in_flow = flow_depth > 0
         if not in_flow and (is_key or kind == "item"):
@@ -93,16 +98,14 @@ def join_surrogates(text: str) -> str:
     position = 0
     for span in scan_spans(text):
         if text[span.start] == '"':
-            scalar = text[span.start : span.end]
-            joined = _ESCAPE.sub(_decode_surrogate_pair, scalar)
+            joined = _ESCAPE.sub(_decode_surrogate_pair, text[span.start : span.end])
             parts += [text[position : span.start], joined]
             position = span.end
     return "".join(parts) + text[position:]
 
 
 def _decode_surrogate_pair(escape: re.Match[str]) -> str:
-    pair = escape[1]
-    return json.loads(f'"{pair}"') if pair else escape[0]
+    return json.loads(f'"{escape[0]}"') if escape["pair"] else escape[0]
 
 
 def _is_valid(text: str) -> bool:

@@ -130,10 +130,7 @@ def convert(
     trial = TrialRendering(session, applications)
     if not applications:
         return Conversion(outcomes, {}, trial)
-    publication_url = None  # A target publishes to the project's remote by default.
-    if not trial.remote_url:
-        publication_url = trial.assumed_url or "."
-    choices = choose_targets(applications, session.declarations, target, publication_url)
+    choices = choose_targets(applications, session.declarations, target, _publication_url(trial))
     for cluster, choice in choices.items():
         members = [item for item in outcomes if item.application and cluster_of(item.application) == cluster]
         _start_drafts(session, choice, members)
@@ -142,17 +139,12 @@ def convert(
         if outcome.draft is not None:
             with outcome.skipping_on_error():
                 add_sources(outcome.draft, trial.access)
+    _render_drafts(session, trial, outcomes)
 
-    def render(outcome: ConversionOutcome) -> None:
-        with outcome.skipping_on_error():
-            _render_and_review(trial, outcome)
+    def error_with(added: Sequence[ConversionOutcome]) -> Diagnostic | None:
+        return first_error(dict(_project_files(session, added)))
 
-    with ThreadPoolExecutor(session.options.concurrency) as pool:
-        list(pool.map(render, outcomes))
-    if session.cancellation.cancelled:
-        raise NylError(Code.RUN_CANCELLED, "Discovery was cancelled; nothing was written.", "run the command again")
-    drafted = [outcome for outcome in outcomes if outcome.draft]
-    _skip_invalid([], drafted, lambda members: first_error(dict(_project_files(session, members))))
+    _skip_invalid(accepted=[], candidates=[outcome for outcome in outcomes if outcome.draft], error_with=error_with)
     _review_shared_objects(outcomes)
     return Conversion(outcomes, dict(_project_files(session, outcomes)), trial)
 
@@ -169,38 +161,56 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
     return outcome
 
 
+def _publication_url(trial: TrialRendering) -> str | None:
+    if trial.remote_url:
+        return None
+    return trial.assumed_url or "."
+
+
 def _start_drafts(session: RenderSession, choice: TargetChoice, outcomes: Sequence[ConversionOutcome]) -> None:
     """Create an empty draft for each new Application of one cluster.
 
     If several documents declare the same Application, only the first gets a draft. If their specs differ, none does.
     """
     already_generated = set(_generated_applications(session, choice))
-    by_name: dict[tuple[str, str], list[tuple[ConversionOutcome, Application]]] = {}
+    by_name: dict[tuple[str, str], list[ConversionOutcome]] = {}
     for outcome in outcomes:
         assert outcome.application is not None
         key = (outcome.application.metadata.namespace or choice.argocd_namespace, outcome.document.name)
         outcome.target = choice
         if key not in already_generated and not _reads_publication(session, outcome.application):
-            by_name.setdefault(key, []).append((outcome, outcome.application))
+            by_name.setdefault(key, []).append(outcome)
     for first, *duplicates in by_name.values():
-        outcome, application = first
+        application = first.application
+        assert application is not None
         try:
             if choice.problem is not None:
                 raise choice.problem
-            differing = [item.document.location for item, other in duplicates if other.spec != application.spec]
-            if differing:
-                fix = "convert one cluster at a time with `nyl discover DIR --target NAME`"
-                raise NotConvertible(f"It is declared differently in {enumerated(differing, 3)}.", fix)
-            outcome.settings = group_settings(application, choice.argocd_namespace)
+            _check_same_spec(application, duplicates)
+            first.settings = group_settings(application, choice.argocd_namespace)
         except NylError as error:
-            for failed, _ in (first, *duplicates):
-                failed.skip(error)
-            continue
-        outcome.draft = Draft(application, directory="", reviews=list(metadata_reviews(application)))
-        if outcome.secrets:
-            problem = f"Values that look like secrets were replaced with {PLACEHOLDER}: {enumerated(outcome.secrets)}."
-            fix = f"restore the values that are not secret, or refer to a Secret in the cluster; {KEEP_LIVE_SECRET}"
-            outcome.draft.reviews.append(ReviewNote(problem, fix, disables=True))
+            for outcome in (first, *duplicates):
+                outcome.skip(error)
+        else:
+            first.draft = _empty_draft(application, first.secrets)
+
+
+def _check_same_spec(application: Application, duplicates: Sequence[ConversionOutcome]) -> None:
+    differing = [
+        item.document.location for item in duplicates if item.application and item.application.spec != application.spec
+    ]
+    if differing:
+        fix = "convert one cluster at a time with `nyl discover DIR --target NAME`"
+        raise NotConvertible(f"It is declared differently in {enumerated(differing, 3)}.", fix)
+
+
+def _empty_draft(application: Application, redacted_fields: Sequence[str]) -> Draft:
+    draft = Draft(application, directory="", reviews=list(metadata_reviews(application)))
+    if redacted_fields:
+        problem = f"Values that look like secrets were replaced with {PLACEHOLDER}: {enumerated(redacted_fields)}."
+        fix = f"restore the values that are not secret, or refer to a Secret in the cluster; {KEEP_LIVE_SECRET}"
+        draft.reviews.append(ReviewNote(problem, fix, disables=True))
+    return draft
 
 
 def _generated_applications(session: RenderSession, choice: TargetChoice) -> Iterator[tuple[str, str]]:
@@ -269,6 +279,17 @@ def _groups_directory(session: RenderSession) -> str:
     return posixpath.join(tree.project_folder, "nyl-releases")
 
 
+def _render_drafts(session: RenderSession, trial: TrialRendering, outcomes: Sequence[ConversionOutcome]) -> None:
+    def render(outcome: ConversionOutcome) -> None:
+        with outcome.skipping_on_error():
+            _render_and_review(trial, outcome)
+
+    with ThreadPoolExecutor(session.options.concurrency) as pool:
+        list(pool.map(render, outcomes))
+    if session.cancellation.cancelled:
+        raise NylError(Code.RUN_CANCELLED, "Discovery was cancelled; nothing was written.", "run the command again")
+
+
 def _render_and_review(trial: TrialRendering, outcome: ConversionOutcome) -> None:
     """Render a draft, record its objects and namespaces, and add a review note for each problem."""
     draft = outcome.draft
@@ -294,6 +315,7 @@ def _render_and_review(trial: TrialRendering, outcome: ConversionOutcome) -> Non
     outcome.objects = [file.identity for file in rendered.release.files.values() if file.identity]
     if any((item.group, item.kind) in (APPLICATION, APPLICATION_SET) for item in outcome.objects):
         outcome.skip(NotConvertible("It deploys Applications or ApplicationSets.", _PARENT_FIX))
+        return
     namespaces = {item.namespace for item in outcome.objects if not _is_cluster_scoped(item)}
     draft.namespaces = sorted(namespaces - {"", draft.application.namespace})
     for warning in rendered.release.warnings:
@@ -309,13 +331,13 @@ def _render_and_review(trial: TrialRendering, outcome: ConversionOutcome) -> Non
 def _skip_invalid(
     accepted: Sequence[ConversionOutcome],
     candidates: Sequence[ConversionOutcome],
-    first_error: Callable[[Sequence[ConversionOutcome]], Diagnostic | None],
+    error_with: Callable[[Sequence[ConversionOutcome]], Diagnostic | None],
 ) -> None:
     """Skip each candidate that makes the project invalid when it is added to the earlier ones.
 
     The candidates are bisected, because an error's location does not always identify the Application that causes it.
     """
-    error = first_error([*accepted, *candidates]) if candidates else None
+    error = error_with([*accepted, *candidates]) if candidates else None
     if error is None:
         return
     if len(candidates) == 1:
@@ -323,8 +345,8 @@ def _skip_invalid(
         candidates[0].skip(NotConvertible(f"Its Release cannot be added to the project: {error.message}", fix))
         return
     middle = len(candidates) // 2
-    _skip_invalid(accepted, candidates[:middle], first_error)
-    _skip_invalid([*accepted, *candidates[:middle]], candidates[middle:], first_error)
+    _skip_invalid(accepted, candidates[:middle], error_with)
+    _skip_invalid([*accepted, *candidates[:middle]], candidates[middle:], error_with)
 
 
 def _is_cluster_scoped(identity: ObjectIdentity) -> bool:
@@ -369,24 +391,30 @@ def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]
     new_resources: dict[str, list[Mapping[str, Any]]] = {}
     for directory, members in sorted(groups.items()):
         target = members[0].target
-        drafts = [member.draft for member in members if member.draft]
         assert target is not None
-        reference, definitions = projects.reference(drafts[0].application.spec.project)
         # Targets can share a Cluster or ArgoCDInstance, which only the first target's file declares.
         declared = [item for items in new_resources.values() for item in items]
         new_resources.setdefault(target.name, []).extend(item for item in target.resources if item not in declared)
-        spec = group_spec({**reference, **members[0].settings}, drafts)
-        group = resource("ApplicationGroup", posixpath.basename(directory), spec, target.labels)
-        text = documents_text(definitions) + "---\n" if definitions else ""
-        text += group_text(group, drafts)
-        yield f"{directory}/{OWN_FOLDER}.yaml", text.encode()
-        for draft in drafts:
-            yield draft.file, release_text(draft, spec).encode()
-            yield from draft.files.items()
+        yield from _group_files(directory, members, target, projects)
     for name, resources in new_resources.items():
         if resources:
             path = posixpath.join(session.tree.project_folder, f"targets/{name}.yaml")
             yield path, documents_text(resources).encode()
+
+
+def _group_files(
+    directory: str, members: Sequence[ConversionOutcome], target: TargetChoice, projects: "_ProjectDefinitions"
+) -> Iterator[tuple[str, bytes]]:
+    drafts = [member.draft for member in members if member.draft]
+    project_ref, new_definitions = projects.reference(drafts[0].application.spec.project)
+    spec = group_spec({**project_ref, **members[0].settings}, drafts)
+    group = resource("ApplicationGroup", posixpath.basename(directory), spec, target.labels)
+    text = documents_text(new_definitions) + "---\n" if new_definitions else ""
+    text += group_text(group, drafts)
+    yield f"{directory}/{OWN_FOLDER}.yaml", text.encode()
+    for draft in drafts:
+        yield draft.file, release_text(draft, spec).encode()
+        yield from draft.files.items()
 
 
 class _ProjectDefinitions:

@@ -129,7 +129,7 @@ def _existing_target(matches: Sequence[EffectiveTarget], cluster: Destination) -
     elif _canonical(target.cluster.destination) != cluster:
         problem = NotConvertible(f"The target {target.name} deploys to another cluster.", "pass a new name to --target")
     existing = None if problem else target
-    return TargetChoice(target.name, target.target.match_labels, target.argocd.namespace, existing, (), problem)
+    return TargetChoice(target.name, target.target.match_labels, target.argocd.namespace, existing, problem=problem)
 
 
 def _reject_if_others_change(choice: TargetChoice, existing: Sequence[EffectiveTarget]) -> TargetChoice:
@@ -148,7 +148,8 @@ def _reject_if_others_change(choice: TargetChoice, existing: Sequence[EffectiveT
             fix = f"declare the ArgoCDInstance of {other.name}, and set that target's `argocdRef`"
         else:
             continue
-        return TargetChoice(choice.name, {}, choice.argocd_namespace, choice.existing, (), NotConvertible(reason, fix))
+        problem = NotConvertible(reason, fix)
+        return TargetChoice(choice.name, {}, choice.argocd_namespace, choice.existing, problem=problem)
     return choice
 
 
@@ -173,29 +174,29 @@ class _NewTargets(Struct, frozen=True):
         spec: dict[str, Any] = {"applicationGroupSelector": {"matchLabels": labels}}
         is_default_installation = not self.has_remote_clusters and self.argocd_namespace == _DEFAULT_NAMESPACE
         if self.declarations.argocd_instances or not is_default_installation:
-            instance, missing = self._argocd_instance(is_remote=cluster != _IN_CLUSTER)
+            instance, missing = self._argocd_instance(cluster)
             spec["argocdRef"] = {"name": instance}
             resources += [item for item in missing if item not in resources]
         spec["publication"] = {"revision": f"deploy/{name}"}
         if self.repository is not None:
             spec["publication"]["repository"] = {"repoURL": self.repository}
         resources.append(resource("DeploymentTarget", name, spec))
-        return TargetChoice(name, labels, self.argocd_namespace, None, tuple(resources), problem)
+        return TargetChoice(name, labels, self.argocd_namespace, resources=tuple(resources), problem=problem)
 
     def _missing_cluster(self, cluster: Destination) -> list[dict[str, Any]]:
         name = self.names[cluster]
         is_declared = name in self.declarations.clusters
         return [] if is_declared else [resource("Cluster", name, {"destination": destination(cluster)})]
 
-    def _argocd_instance(self, *, is_remote: bool) -> tuple[str, list[dict[str, Any]]]:
+    def _argocd_instance(self, target_cluster: Destination) -> tuple[str, list[dict[str, Any]]]:
         """Return the name of the ArgoCDInstance for a target, and the resources to create for it."""
         instances = self.declarations.argocd_instances
         clusters = self.declarations.clusters
         for instance in instances.values():
             host = clusters.get(instance.cluster or "")
             # An instance without `clusterRef` runs in the target's own cluster.
-            runs_in_cluster = _canonical(host.destination) == _IN_CLUSTER if host else not is_remote
-            if runs_in_cluster and instance.namespace == self.argocd_namespace:
+            instance_cluster = _canonical(host.destination) if host else target_cluster
+            if instance_cluster == _IN_CLUSTER and instance.namespace == self.argocd_namespace:
                 return instance.name, []
         name = unique_name("argocd", instances)
         spec = {"namespace": self.argocd_namespace}

@@ -118,6 +118,30 @@ def namespace_application(context: CatalogContext, group: ApplicationGroup, name
     return synthesized("Application", metadata, spec, f"Namespace {namespace}", group.location)
 
 
+def _metadata_and_spec(
+    context: CatalogContext, group: ApplicationGroup, name: str, folder: str, namespace: str
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    metadata = {
+        "name": name,
+        "namespace": group.application_namespace or context.argocd.namespace,
+        "labels": dict(group.application_labels),
+        "annotations": dict(group.application_annotations),
+        "finalizers": finalizers(group.deletion_policy),
+    }
+    spec = {
+        "project": project_name(context, group),
+        "source": context.published(folder),
+        "destination": {**destination(context.cluster.destination), "namespace": namespace},
+        "syncPolicy": _sync_policy(group.sync_policy, group.sync_defaults),
+    }
+    return metadata, spec
+
+
+def _sync_policy(declared: Mapping[str, Any], defaults: SyncDefaults = SyncDefaults.SERVER_SIDE) -> dict[str, Any]:
+    """Add the default sync options to a declared sync policy."""
+    return {**declared, "syncOptions": merged_options(_SYNC_OPTIONS[defaults], declared.get("syncOptions") or ())}
+
+
 def catalog_application(context: CatalogContext) -> Manifest | None:
     """Build the parent Application, which syncs the catalog including itself. Return None if it is disabled.
 
@@ -126,7 +150,7 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     """
     target = context.target
     argocd = context.argocd
-    settings = {**argocd.catalog_defaults, **target.catalog}
+    settings = _catalog_settings(target, argocd)
     name = catalog_name(target, argocd)
     if name is None:
         return None
@@ -152,6 +176,27 @@ def catalog_application(context: CatalogContext) -> Manifest | None:
     return synthesized("Application", metadata, spec, f"the catalog of DeploymentTarget {target.name}", target.location)
 
 
+def catalog_name(target: DeploymentTarget, argocd: ArgoCDInstance) -> str | None:
+    """Return the catalog Application's name, or None if it is disabled."""
+    settings = _catalog_settings(target, argocd)
+    return str(settings.get("name") or f"{target.name}-catalog") if settings.get("enabled", True) else None
+
+
+def catalog_prunes(target: DeploymentTarget, argocd: ArgoCDInstance) -> bool:
+    """Check whether the catalog Application is enabled and prunes automatically."""
+    settings = _catalog_settings(target, argocd)
+    automated = (settings.get("syncPolicy", _AUTOMATED) or {}).get("automated") or {}
+    return bool(settings.get("enabled", True) and automated.get("prune") and automated.get("enabled", True))
+
+
+def _catalog_settings(target: DeploymentTarget, argocd: ArgoCDInstance) -> dict[str, Any]:
+    return {**argocd.catalog_defaults, **target.catalog}
+
+
+def _merge_field(field: str, defaults: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, str]:
+    return {**(defaults.get(field) or {}), **(overrides.get(field) or {})}
+
+
 def app_project(context: CatalogContext, group: ApplicationGroup) -> Manifest | None:
     """Build a group's AppProject, or return None if it is managed outside nyl or is Argo CD's `default`.
 
@@ -168,6 +213,95 @@ def app_project(context: CatalogContext, group: ApplicationGroup) -> Manifest | 
     return (
         _project_from_definition(context, definition) if definition.management is ProjectManagement.RENDERED else None
     )
+
+
+def project_name(context: CatalogContext, group: ApplicationGroup) -> str:
+    """Return the name of a group's AppProject. Raises NYL-RESOURCE-INVALID for an unknown `projectRef`."""
+    if context.target.copy_of:  # Previews share an AppProject, named after the target of which they are copies.
+        return context.target.copy_of
+    if group.project_template is not None:
+        return group.project_template.name
+    return _defined_name(_definition(context, group)) if group.project_ref is not None else "default"
+
+
+def _project_from_template(context: CatalogContext, group: ApplicationGroup, template: ProjectTemplate) -> Manifest:
+    group_namespace = (group.destination_namespace,) if group.destination_namespace else ()
+    namespaces = _unique((*template.destination_namespaces, *group_namespace))
+    if not namespaces:
+        raise NylError(
+            Code.RESOURCE_INVALID,
+            f"`spec.projectTemplate` of ApplicationGroup {group.name} allows no namespace, so Argo CD would reject "
+            "all its Applications.",
+            "set `spec.projectTemplate.destinationNamespaces` or `spec.destinationNamespace`",
+            location=group.location,
+        )
+    cluster = destination(context.cluster.destination)
+    generated_kinds = (_NAMESPACE_KIND,) if group.namespace.create else ()
+    source_namespaces = template.source_namespaces
+    if source_namespaces is None:
+        source_namespaces = (group.application_namespace or context.argocd.namespace,)
+    spec: dict[str, Any] = {
+        "sourceRepos": [context.repository],
+        **({"sourceNamespaces": list(source_namespaces)} if source_namespaces else {}),
+        "destinations": [{**cluster, "namespace": namespace} for namespace in namespaces],
+        "clusterResourceWhitelist": _unique((*template.cluster_resource_whitelist, *generated_kinds)),
+    }
+    if template.namespace_resource_whitelist is not None:
+        spec["namespaceResourceWhitelist"] = list(template.namespace_resource_whitelist)
+    metadata = {"name": template.name, "namespace": context.argocd.namespace, "finalizers": template.finalizers}
+    return _project_with_finalizer(metadata, spec, f"ApplicationGroup {group.name}", group.location)
+
+
+def _project_from_definition(context: CatalogContext, definition: AppProjectDefinition) -> Manifest:
+    manifest = definition.manifest
+    declared = manifest.get("metadata") or {}
+    namespace = context.argocd.namespace
+    expected = {"apiVersion": _API_VERSION, "kind": "AppProject"}
+    mismatches = [
+        f"its {field} is {manifest[field]}, not {value}"
+        for field, value in expected.items()
+        if manifest.get(field, value) != value
+    ]
+    if declared.get("namespace", namespace) != namespace:
+        mismatches.append(f"its namespace is {declared['namespace']}, but Argo CD runs in {namespace}")
+    if mismatches:
+        raise NylError(
+            Code.RESOURCE_INVALID,
+            f"The manifest of AppProjectDefinition {definition.name} is not a valid AppProject for ArgoCDInstance "
+            f"{context.argocd.name}: {', '.join(mismatches)}.",
+            "correct `spec.manifest`",
+            location=definition.location,
+        )
+    metadata = {**declared, "name": _defined_name(definition), "namespace": namespace}
+    return _project_with_finalizer(
+        metadata, manifest.get("spec") or {}, f"AppProjectDefinition {definition.name}", definition.location
+    )
+
+
+def _project_with_finalizer(
+    metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location
+) -> Manifest:
+    """Build an AppProject whose deletion waits for its Applications. Argo CD needs the project to delete them."""
+    kept = _unique((*(metadata.get("finalizers") or ()), _FINALIZER))
+    return synthesized("AppProject", {**metadata, "finalizers": kept}, spec, origin, at)
+
+
+def _definition(context: CatalogContext, group: ApplicationGroup) -> AppProjectDefinition:
+    definition = context.projects.get(group.project_ref or "")
+    if definition is None:
+        raise NylError(
+            Code.RESOURCE_INVALID,
+            f"`spec.projectRef` of ApplicationGroup {group.name} refers to unknown AppProjectDefinition "
+            f"{group.project_ref}.",
+            "add the AppProjectDefinition, or correct the reference",
+            location=group.location,
+        )
+    return definition
+
+
+def _defined_name(definition: AppProjectDefinition) -> str:
+    metadata: Mapping[str, Any] = definition.manifest.get("metadata") or {}
+    return str(metadata.get("name") or definition.name)
 
 
 def destination(cluster: Destination) -> dict[str, str]:
@@ -197,11 +331,28 @@ def unique_objects(manifests: Iterable[Manifest]) -> tuple[list[Manifest], list[
     return list(by_identity.values()), problems
 
 
+def _conflict(first: Manifest, second: Manifest) -> NylError:
+    return NylError(
+        Code.CATALOG_CONFLICT,
+        f"{first.identity} is generated twice with different contents: {_origin(first)} and {_origin(second)}.",
+        "rename one of them, for example with `spec.applicationNameTemplate` in its ApplicationGroup",
+        location=second.location,
+    )
+
+
+def _origin(manifest: Manifest) -> str:
+    return f"{manifest.provenance[0]} ({manifest.location})"
+
+
 def merged_options(options: Iterable[str], others: Iterable[str]) -> list[str]:
     """Merge `Name=value` options in order. One in `others` replaces one in `options` with the same name."""
     by_key = {_option_name(option): option for option in options}
     by_key |= {_option_name(option): option for option in others}
     return list(by_key.values())
+
+
+def _option_name(option: str) -> str:
+    return option.partition("=")[0].strip()
 
 
 def finalizers(policy: ApplicationDeletionPolicy) -> list[str]:
@@ -255,13 +406,11 @@ def with_matching_diff(application: Manifest) -> Manifest:
     return replace(application, value={**application.value, "metadata": metadata, "spec": spec})
 
 
-def project_name(context: CatalogContext, group: ApplicationGroup) -> str:
-    """Return the name of a group's AppProject. Raises NYL-RESOURCE-INVALID for an unknown `projectRef`."""
-    if context.target.copy_of:  # Previews share an AppProject, named after the target of which they are copies.
-        return context.target.copy_of
-    if group.project_template is not None:
-        return group.project_template.name
-    return _defined_name(_definition(context, group)) if group.project_ref is not None else "default"
+def _ignores_managers(rules: object) -> bool:
+    """Check whether `ignoreDifferences` selects fields by manager. A Release's override may set it to any type."""
+    if not isinstance(rules, list):
+        return False
+    return any(isinstance(rule, Mapping) and rule.get("managedFieldsManagers") for rule in rules)
 
 
 class ApplicationNames:
@@ -318,155 +467,9 @@ def checked_name(name: str, what: str, location: Location | None) -> str:
     )
 
 
-def catalog_name(target: DeploymentTarget, argocd: ArgoCDInstance) -> str | None:
-    """Return the catalog Application's name, or None if it is disabled."""
-    settings = {**argocd.catalog_defaults, **target.catalog}
-    return str(settings.get("name") or f"{target.name}-catalog") if settings.get("enabled", True) else None
-
-
-def catalog_prunes(target: DeploymentTarget, argocd: ArgoCDInstance) -> bool:
-    """Check whether the catalog Application is enabled and prunes automatically."""
-    settings = {**argocd.catalog_defaults, **target.catalog}
-    automated = (settings.get("syncPolicy", _AUTOMATED) or {}).get("automated") or {}
-    return bool(settings.get("enabled", True) and automated.get("prune") and automated.get("enabled", True))
-
-
-def _ignores_managers(rules: object) -> bool:
-    """Check whether `ignoreDifferences` selects fields by manager. A Release's override may set it to any type."""
-    if not isinstance(rules, list):
-        return False
-    return any(isinstance(rule, Mapping) and rule.get("managedFieldsManagers") for rule in rules)
-
-
-def _metadata_and_spec(
-    context: CatalogContext, group: ApplicationGroup, name: str, folder: str, namespace: str
-) -> tuple[dict[str, Any], dict[str, Any]]:
-    metadata = {
-        "name": name,
-        "namespace": group.application_namespace or context.argocd.namespace,
-        "labels": dict(group.application_labels),
-        "annotations": dict(group.application_annotations),
-        "finalizers": finalizers(group.deletion_policy),
-    }
-    spec = {
-        "project": project_name(context, group),
-        "source": context.published(folder),
-        "destination": {**destination(context.cluster.destination), "namespace": namespace},
-        "syncPolicy": _sync_policy(group.sync_policy, group.sync_defaults),
-    }
-    return metadata, spec
-
-
-def _sync_policy(declared: Mapping[str, Any], defaults: SyncDefaults = SyncDefaults.SERVER_SIDE) -> dict[str, Any]:
-    """Add the default sync options to a declared sync policy."""
-    return {**declared, "syncOptions": merged_options(_SYNC_OPTIONS[defaults], declared.get("syncOptions") or ())}
-
-
-def _merge_field(field: str, defaults: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, str]:
-    return {**(defaults.get(field) or {}), **(overrides.get(field) or {})}
-
-
-def _project_from_template(context: CatalogContext, group: ApplicationGroup, template: ProjectTemplate) -> Manifest:
-    group_namespace = (group.destination_namespace,) if group.destination_namespace else ()
-    namespaces = _unique((*template.destination_namespaces, *group_namespace))
-    if not namespaces:
-        raise NylError(
-            Code.RESOURCE_INVALID,
-            f"`spec.projectTemplate` of ApplicationGroup {group.name} allows no namespace, so Argo CD would reject "
-            "all its Applications.",
-            "set `spec.projectTemplate.destinationNamespaces` or `spec.destinationNamespace`",
-            location=group.location,
-        )
-    cluster = destination(context.cluster.destination)
-    generated_kinds = (_NAMESPACE_KIND,) if group.namespace.create else ()
-    spec: dict[str, Any] = {
-        "sourceRepos": [context.repository],
-        "sourceNamespaces": [group.application_namespace or context.argocd.namespace],
-        "destinations": [{**cluster, "namespace": namespace} for namespace in namespaces],
-        "clusterResourceWhitelist": _unique((*template.cluster_resource_whitelist, *generated_kinds)),
-    }
-    if template.namespace_resource_whitelist is not None:
-        spec["namespaceResourceWhitelist"] = list(template.namespace_resource_whitelist)
-    if template.source_namespaces is not None:
-        spec["sourceNamespaces"] = list(template.source_namespaces)
-    if not spec["sourceNamespaces"]:
-        del spec["sourceNamespaces"]
-    metadata = {"name": template.name, "namespace": context.argocd.namespace, "finalizers": template.finalizers}
-    return _project_with_finalizer(metadata, spec, f"ApplicationGroup {group.name}", group.location)
-
-
-def _project_with_finalizer(
-    metadata: Mapping[str, Any], spec: Mapping[str, Any], origin: str, at: Location
-) -> Manifest:
-    """Build an AppProject whose deletion waits for its Applications. Argo CD needs the project to delete them."""
-    kept = _unique((*(metadata.get("finalizers") or ()), _FINALIZER))
-    return synthesized("AppProject", {**metadata, "finalizers": kept}, spec, origin, at)
-
-
 def _unique(items: Iterable[Any]) -> list[Any]:
     unique: list[Any] = []
     for item in items:
         if item not in unique:
             unique.append(item)
     return unique
-
-
-def _definition(context: CatalogContext, group: ApplicationGroup) -> AppProjectDefinition:
-    definition = context.projects.get(group.project_ref or "")
-    if definition is None:
-        raise NylError(
-            Code.RESOURCE_INVALID,
-            f"`spec.projectRef` of ApplicationGroup {group.name} refers to unknown AppProjectDefinition "
-            f"{group.project_ref}.",
-            "add the AppProjectDefinition, or correct the reference",
-            location=group.location,
-        )
-    return definition
-
-
-def _project_from_definition(context: CatalogContext, definition: AppProjectDefinition) -> Manifest:
-    manifest = definition.manifest
-    declared = manifest.get("metadata") or {}
-    namespace = context.argocd.namespace
-    expected = {"apiVersion": _API_VERSION, "kind": "AppProject"}
-    mismatches = [
-        f"its {field} is {manifest[field]}, not {value}"
-        for field, value in expected.items()
-        if manifest.get(field, value) != value
-    ]
-    if declared.get("namespace", namespace) != namespace:
-        mismatches.append(f"its namespace is {declared['namespace']}, but Argo CD runs in {namespace}")
-    if mismatches:
-        raise NylError(
-            Code.RESOURCE_INVALID,
-            f"The manifest of AppProjectDefinition {definition.name} is not a valid AppProject for ArgoCDInstance "
-            f"{context.argocd.name}: {', '.join(mismatches)}.",
-            "correct `spec.manifest`",
-            location=definition.location,
-        )
-    metadata = {**declared, "name": _defined_name(definition), "namespace": namespace}
-    return _project_with_finalizer(
-        metadata, manifest.get("spec") or {}, f"AppProjectDefinition {definition.name}", definition.location
-    )
-
-
-def _defined_name(definition: AppProjectDefinition) -> str:
-    metadata: Mapping[str, Any] = definition.manifest.get("metadata") or {}
-    return str(metadata.get("name") or definition.name)
-
-
-def _conflict(first: Manifest, second: Manifest) -> NylError:
-    return NylError(
-        Code.CATALOG_CONFLICT,
-        f"{first.identity} is generated twice with different contents: {_origin(first)} and {_origin(second)}.",
-        "rename one of them, for example with `spec.applicationNameTemplate` in its ApplicationGroup",
-        location=second.location,
-    )
-
-
-def _origin(manifest: Manifest) -> str:
-    return f"{manifest.provenance[0]} ({manifest.location})"
-
-
-def _option_name(option: str) -> str:
-    return option.partition("=")[0].strip()

@@ -23,10 +23,6 @@ from nyl.kubernetes.catalog.applications import merged_options
 from nyl.kubernetes.model.manifests import Manifest, ObjectIdentity
 from nyl.kubernetes.model.resources import ApplicationGroup, ReleaseCustomization
 
-_SEGMENT = re.compile(r'"([^"]+)"|([^."]+)')
-"""One segment of a dotted glob, with or without quotes."""
-_GLOBSTAR = None
-"""Represents `**` in a parsed glob, whose other segments are regular expressions."""
 _Path = tuple[str, ...]
 _ADDED_OPTIONS: _Path = ("spec", "syncPolicy", "+syncOptions")
 _PROTECTED: tuple[_Path, ...] = (
@@ -45,8 +41,10 @@ _PROTECTED: tuple[_Path, ...] = (
     ("status",),
 )
 """Fields that a Release cannot override, regardless of its group's settings."""
-_Data = Mapping[str, Any]
-_DEFAULT_PROJECT: _Data = {
+_SEGMENT = re.compile(r'"([^"]+)"|([^."]+)')
+"""One segment of a dotted glob, with or without quotes."""
+_ArgoSpec = Mapping[str, Any]
+_DEFAULT_PROJECT: _ArgoSpec = {
     "sourceRepos": ["*"],
     "destinations": [{"server": "*", "namespace": "*"}],
     "clusterResourceWhitelist": [{"group": "*", "kind": "*"}],
@@ -84,28 +82,6 @@ def customized(application: Manifest, override: Mapping[str, Any], group: Applic
             value = _set_path(value, change.path, change.value)
     problems.raise_any()
     return replace(application, value=value, provenance=(*application.provenance, f"customized by {at.file}"))
-
-
-@lru_cache(maxsize=1024)
-def parse_path_glob(text: str) -> tuple[re.Pattern[str] | None, ...]:
-    """Parse a glob into segments, with None for `**`. `*` is a wildcard even in quotes. Raises ValueError."""
-    segments: list[re.Pattern[str] | None] = []
-    position = 0
-    while match := _SEGMENT.match(text, position):
-        quoted, plain = match.groups()
-        segments.append(_GLOBSTAR if plain == "**" else re.compile(_segment_regex(quoted or plain)))
-        position = match.end()
-        if position == len(text):
-            return tuple(segments)
-        if text[position] != ".":
-            break
-        position += 1
-    raise ValueError(f"{text!r} is not a valid path pattern")
-
-
-def glob_matches(pattern: str, path: Sequence[str]) -> bool:
-    """Match a whole path: `*` matches within one segment, `**` any number of segments. Raises ValueError."""
-    return _matches(parse_path_glob(pattern), tuple(path))
 
 
 def _changes(override: Mapping[str, Any], parent: _Path) -> Iterator[_Change]:
@@ -195,6 +171,28 @@ def _set_path(value: Mapping[str, Any], path: _Path, new: Any) -> dict[str, Any]
     return {**value, key: new}
 
 
+@lru_cache(maxsize=1024)
+def parse_path_glob(text: str) -> tuple[re.Pattern[str] | None, ...]:
+    """Parse a glob into segments, with None for `**`. `*` is a wildcard even in quotes. Raises ValueError."""
+    segments: list[re.Pattern[str] | None] = []
+    position = 0
+    while match := _SEGMENT.match(text, position):
+        quoted, plain = match.groups()
+        segments.append(None if plain == "**" else re.compile(_segment_regex(quoted or plain)))
+        position = match.end()
+        if position == len(text):
+            return tuple(segments)
+        if text[position] != ".":
+            break
+        position += 1
+    raise ValueError(f"{text!r} is not a valid path pattern")
+
+
+def glob_matches(pattern: str, path: Sequence[str]) -> bool:
+    """Match a whole path: `*` matches within one segment, `**` any number of segments. Raises ValueError."""
+    return _matches(parse_path_glob(pattern), tuple(path))
+
+
 def _segment_regex(segment: str) -> str:
     return "(?s:" + ".*".join(re.escape(part) for part in re.split(r"\*+", segment)) + ")"
 
@@ -218,7 +216,7 @@ def _skip_globstars(pattern: tuple[re.Pattern[str] | None, ...], positions: set[
     """Add the positions that follow a `**`, which may also match no key."""
     reachable = set(positions)
     for position in positions:
-        while position < len(pattern) and pattern[position] is _GLOBSTAR:
+        while position < len(pattern) and pattern[position] is None:
             position += 1
             reachable.add(position)
     return reachable
@@ -232,23 +230,27 @@ def permission_warnings(
     An Application is skipped if its project is neither in `catalog` nor `default`. `objects_in` lists the objects under
     an Application's source path. An object without a namespace is treated as cluster-scoped.
     """
-    projects = {"default": (_DEFAULT_PROJECT, "as installed by Argo CD")}
+    project_specs = {"default": _DEFAULT_PROJECT}
+    origins = {"default": "as installed by Argo CD"}
     for manifest in catalog:
         if manifest.value["kind"] == "AppProject" and isinstance(manifest.value["spec"], Mapping):
-            projects[manifest.identity.name] = manifest.value["spec"], str(manifest.location)
+            project_specs[manifest.identity.name] = manifest.value["spec"]
+            origins[manifest.identity.name] = str(manifest.location)
     for manifest in catalog:
         spec = manifest.value["spec"]
-        if manifest.value["kind"] != "Application" or spec["project"] not in projects:
+        if manifest.value["kind"] != "Application" or spec["project"] not in project_specs:
             continue
-        project, origin = projects[spec["project"]]
-        objects = () if project is _DEFAULT_PROJECT else objects_in(spec["source"]["path"])
-        denied = dict(violations(project, manifest, argocd_namespace, list(objects)))
-        if denied:
-            fields = ", ".join(f"`{field}`" for field in dict.fromkeys(denied.values()))
+        project = project_specs[spec["project"]]
+        origin = origins[spec["project"]]
+        permits_all_objects = project is _DEFAULT_PROJECT
+        objects = () if permits_all_objects else objects_in(spec["source"]["path"])
+        field_by_violation = dict(violations(project, manifest, argocd_namespace, list(objects)))
+        if field_by_violation:
+            fields = ", ".join(f"`{field}`" for field in dict.fromkeys(field_by_violation.values()))
             yield Diagnostic(
                 Code.ARGOCD_REJECTS,
                 f"{manifest.location}: AppProject {spec['project']} ({origin}) does not permit Application "
-                f"{manifest.identity.name} to use {', '.join(denied)}.",
+                f"{manifest.identity.name} to use {', '.join(field_by_violation)}.",
                 f"change the project's {fields} through the group's `spec.projectTemplate` or `spec.projectRef`",
                 Severity.WARNING,
                 location=manifest.location,
@@ -256,7 +258,7 @@ def permission_warnings(
 
 
 def violations(
-    project: _Data, application: Manifest, argocd_namespace: str, objects: Collection[ObjectIdentity]
+    project: _ArgoSpec, application: Manifest, argocd_namespace: str, objects: Collection[ObjectIdentity]
 ) -> Iterator[tuple[str, str]]:
     """Yield everything that an AppProject's spec forbids the Application to use, with the field that forbids it.
 
@@ -291,7 +293,7 @@ def _permits(patterns: Collection[str], value: str) -> bool:
     return any(pattern.startswith(("!", "/")) or "{" in pattern or fnmatchcase(value, pattern) for pattern in patterns)
 
 
-def _entries(project: _Data, field: str, entry_type: type) -> list[Any]:
+def _entries(project: _ArgoSpec, field: str, entry_type: type) -> list[Any]:
     """Return a list field's well-formed entries. An AppProjectDefinition's manifest has no schema."""
     value = project.get(field)
     return [entry for entry in value if isinstance(entry, entry_type)] if isinstance(value, list) else []
@@ -301,7 +303,7 @@ def _normalized_url(url: str) -> str:
     return url.lower().replace("ssh://", "").replace(":", "/").removesuffix(".git")
 
 
-def _may_be_cluster(entry: _Data, destination: _Data) -> bool:
+def _may_be_cluster(entry: _ArgoSpec, destination: _ArgoSpec) -> bool:
     """Check whether an entry of the project's `destinations` may refer to the Application's cluster.
 
     If one has a `name` and the other a `server`, they are assumed to match, because only Argo CD can compare them.
@@ -313,7 +315,7 @@ def _may_be_cluster(entry: _Data, destination: _Data) -> bool:
     )
 
 
-def _denying_list(project: _Data, obj: ObjectIdentity) -> str | None:
+def _denying_list(project: _ArgoSpec, obj: ObjectIdentity) -> str | None:
     """Return the whitelist or blacklist field that forbids the object, if any."""
     scope = "namespace" if obj.namespace else "cluster"
     allowed = f"{scope}ResourceWhitelist"
@@ -325,7 +327,7 @@ def _denying_list(project: _Data, obj: ObjectIdentity) -> str | None:
     return denied if _is_listed(project, denied, obj) else None
 
 
-def _is_listed(project: _Data, field: str, obj: ObjectIdentity) -> bool:
+def _is_listed(project: _ArgoSpec, field: str, obj: ObjectIdentity) -> bool:
     for entry in _entries(project, field, Mapping):
         group = str(entry.get("group") or "")
         kind = str(entry.get("kind"))

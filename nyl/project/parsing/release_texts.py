@@ -83,13 +83,13 @@ def literal_part(document: RawDocument, file: str) -> str:
         return document.text
     if document.is_flow or _inline_value(parts.spec):
         return _checked_flow_text(document, file, parts.spec, parts.spec_line)
-    literal = parts.envelope.split("\n")
-    lines = parts.spec.split("\n")
-    offset = parts.spec_line - document.line
-    literal[offset] = lines[0]  # the key `spec:`
-    for number in _inputs_block(lines, file, parts.spec_line):
-        literal[offset + number] = lines[number]
-    return "\n".join(literal)
+    kept_lines = parts.envelope.split("\n")
+    spec_lines = parts.spec.split("\n")
+    spec_start = parts.spec_line - document.line
+    kept_lines[spec_start] = spec_lines[0]  # the key `spec:`
+    for index in _inputs_block(spec_lines, file, parts.spec_line):
+        kept_lines[spec_start + index] = spec_lines[index]
+    return "\n".join(kept_lines)
 
 
 def _without_outer_tags(document: RawDocument) -> RawDocument:

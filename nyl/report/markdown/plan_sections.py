@@ -92,7 +92,7 @@ class SectionedPlan(Struct, frozen=True):
     @property
     def images_length(self) -> int:
         """The number of characters that it takes to show each workload's changed images."""
-        return _length([_workload_excerpt(diff, extra=0) for diff in _with_clipped_lines(self.workloads)])
+        return _length([_workload_excerpt(diff, other_characters=0) for diff in _with_clipped_lines(self.workloads)])
 
     def text(self, most: int | None = None) -> str:
         """Return the plan without its minor diffs. With `most`, shorten it to about that many characters."""
@@ -104,7 +104,8 @@ class SectionedPlan(Struct, frozen=True):
         room_after_images = most - self.images_length
         summary_limit = max(most // 2, room_after_images - _USUAL_DIFF)
         summary = _shortened_part(self.summary, summary_limit)
-        files_limit = max(most // 10, room_after_images - len(summary) - _SHORTEST_DIFF)
+        room_after_summary = room_after_images - len(summary)
+        files_limit = max(most // 10, room_after_summary - _SHORTEST_DIFF)
         other_files = _shortened_part(self.other_files, files_limit)
         diffs = self._shortened_diffs(most - len(summary) - len(other_files))
         return "".join([summary, *diffs, other_files])
@@ -115,8 +116,9 @@ class SectionedPlan(Struct, frozen=True):
         objects = _with_clipped_lines(sorted(self.objects, key=lambda diff: bool(_LONG_LINE.search(diff))))
         definitions = _with_clipped_lines(self.definitions)
         diffs = [*workloads, *objects, *definitions]
-        shown = _fitted_workloads(workloads, room, longest=max(_LONG_WORKLOAD, _equal_share(diffs, room)))
-        shown += _fitted_non_workloads(objects, definitions, room - _length(shown))
+        max_workload_length = max(_LONG_WORKLOAD, _equal_share([len(diff) for diff in diffs], room))
+        shown = _fit_workloads(workloads, room, max_workload_length)
+        shown += _fit_objects_and_definitions(objects, definitions, room - _length(shown))
         if omitted := len(diffs) - len(shown):
             shown.append(f"… {counted(omitted, 'diff')} omitted …\n")
         return shown
@@ -160,34 +162,34 @@ def _with_clipped_lines(diffs: Sequence[str]) -> list[str]:
     return [_LONG_LINE.sub(r"\1 …", diff) for diff in diffs]
 
 
-def _fitted_workloads(diffs: Sequence[str], room: int, longest: int) -> list[str]:
+def _fit_workloads(diffs: Sequence[str], room: int, max_length: int) -> list[str]:
     """Show the images of as many workloads as fit, and divide the remaining space among them."""
-    shortest = {}  # by the diff's index, the length of an excerpt with only the images
-    for index, diff in enumerate(diffs):
-        length = len(_workload_excerpt(diff, extra=0))
-        if length <= room:
-            shortest[index] = length
-            room -= length
-    extra = _equal_share([diffs[index][length:] for index, length in shortest.items()], room)
+    included = []  # each diff, with the length of an excerpt that has only its images
+    for diff in diffs:
+        images_length = len(_workload_excerpt(diff, other_characters=0))
+        if images_length <= room:
+            included.append((diff, images_length))
+            room -= images_length
+    share = _equal_share([max(len(diff) - images_length, 0) for diff, images_length in included], room)
     fitted = []
-    for index, length in shortest.items():
-        most = min(length + extra, longest)
-        if len(diffs[index]) <= most:
-            fitted.append(diffs[index])
+    for diff, images_length in included:
+        allowed_length = min(images_length + share, max_length)
+        if len(diff) <= allowed_length:
+            fitted.append(diff)
         else:
-            fitted.append(_workload_excerpt(diffs[index], most - length))
+            fitted.append(_workload_excerpt(diff, other_characters=allowed_length - images_length))
     return fitted
 
 
-def _workload_excerpt(diff: str, extra: int) -> str:
-    """Keep a diff's header, its changed images, and `extra` characters of other lines."""
+def _workload_excerpt(diff: str, other_characters: int) -> str:
+    """Keep a diff's header, its changed images, and `other_characters` characters of other lines."""
     old_name, new_name, *lines = diff.rstrip("\n").split("\n")
     kept = {index for index, line in enumerate(lines) if _IMAGE_FIELD.match(line) or _IMAGE_REFERENCE.match(line)}
     for index, line in enumerate(lines):
         if index in kept:
             continue
-        extra -= len(line) + 1
-        if extra < 0:
+        other_characters -= len(line) + 1
+        if other_characters < 0:
             break
         kept.add(index)
     excerpt = "\n".join([old_name, new_name, *_with_gaps(lines, kept)]) + "\n\n"
@@ -203,45 +205,45 @@ def _with_gaps(lines: Sequence[str], kept: set[int]) -> Iterator[str]:
             yield f"… {counted(len(run), 'line')} omitted …"
 
 
-def _fitted_non_workloads(objects: Sequence[str], definitions: Sequence[str], room: int) -> list[str]:
+def _fit_objects_and_definitions(objects: Sequence[str], definitions: Sequence[str], room: int) -> list[str]:
     """Share the space equally if every diff can get `_USUAL_DIFF`. Otherwise, definitions get what objects leave."""
     diffs = [*objects, *definitions]
     if sum(min(len(diff), _USUAL_DIFF) for diff in diffs) <= room:
-        return _fitted(diffs, room)
-    fitted = _fitted(objects, room, longest=_USUAL_DIFF)
-    return fitted + _fitted(definitions, room - _length(fitted))
+        return _fit_equally(diffs, room)
+    fitted = _fit_equally(objects, room, max_length=_USUAL_DIFF)
+    return fitted + _fit_equally(definitions, room - _length(fitted))
 
 
-def _fitted(diffs: Sequence[str], room: int, longest: int | None = None) -> list[str]:
+def _fit_equally(diffs: Sequence[str], room: int, max_length: int | None = None) -> list[str]:
     """Shorten the longest diffs to the same length. If there are too many for that, return the first ones."""
-    most = max(_equal_share(diffs, room), _SHORTEST_DIFF)
-    if longest is not None:
-        most = min(most, longest)
+    allowed_length = max(_equal_share([len(diff) for diff in diffs], room), _SHORTEST_DIFF)
+    if max_length is not None:
+        allowed_length = min(allowed_length, max_length)
     fitted = []
     for diff in diffs:
-        room -= min(len(diff), most)
+        room -= min(len(diff), allowed_length)
         if room < 0:
             break
-        fitted.append(_shortened_part(diff, most))
+        fitted.append(_shortened_part(diff, allowed_length))
     return fitted
 
 
-def _equal_share(diffs: Sequence[str], room: int) -> int:
+def _equal_share(lengths: Sequence[int], room: int) -> int:
     """Return the greatest length to which the diffs can be cut so that together they fit in `room`."""
-    remaining = len(diffs)
-    for length in sorted(map(len, diffs)):
+    remaining = len(lengths)
+    for length in sorted(lengths):
         share = room // remaining
         if length > share:
             return share
         room -= length
         remaining -= 1
-    return max(map(len, diffs), default=0)
+    return max(lengths, default=0)
 
 
-def _shortened_part(text: str, most: int) -> str:
-    if len(text) <= most:
+def _shortened_part(text: str, max_length: int) -> str:
+    if len(text) <= max_length:
         return text
-    return shortened(text, most).rstrip("\n") + "\n\n"
+    return shortened(text, max_length).rstrip("\n") + "\n\n"
 
 
 def _length(texts: Sequence[str]) -> int:

@@ -83,52 +83,6 @@ def check_interruptions(
     return [problem for step in trial_steps(driver, unit, receipt) for problem in _check_step(test, step)]
 
 
-def planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial) -> list[str]:
-    """Plan a unit, execute it with an approval for a different change, and return the problems found."""
-    no_receipt = ReceiptFacts()
-
-    def run_plan(context: UnitContext) -> PlanOutcome:
-        return plan(driver, unit, context, no_receipt)
-
-    def apply(context: UnitContext) -> Outcome:
-        return execute(driver, unit, context)
-
-    problems = trial.cancelled(
-        lambda context: driver.plan(unit, context, no_receipt), (Planned, Failed), " during plan"
-    )
-    return problems + _plan_and_approval_problems("plan", driver, unit, trial, run_plan, apply)
-
-
-def teardown_planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial, receipt: ReceiptFacts) -> list[str]:
-    """Apply the checks of `planning_problems` to an executed unit's teardown."""
-
-    def run_plan(context: UnitContext) -> PlanOutcome:
-        return plan_teardown(driver, unit, context, receipt)
-
-    def apply(context: UnitContext) -> TeardownOutcome:
-        return tear_down(driver, unit, context, receipt, TeardownOrder())
-
-    problems = trial.cancelled(
-        lambda context: driver.plan_teardown(unit, context, receipt), (Planned, Failed), " during plan_teardown"
-    )
-    return problems + _plan_and_approval_problems("teardown plan", driver, unit, trial, run_plan, apply)
-
-
-def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[str]:
-    """Report leaks of a unit's secrets and sensitive outputs."""
-    with trial.copied() as sandbox, private_folder() as shared:
-        outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
-        if not isinstance(outcome, Succeeded):
-            return [f"returns {outcome!r} instead of Succeeded"]
-        sandbox = replace(sandbox, shared=shared)  # All steps use this cache directory, which is searched below.
-        problems: list[str] = []
-        for step in trial_steps(driver, unit, ReceiptFacts(outcome.outputs, outcome.artifacts)):
-            problems += _step_leaks(unit, sandbox, step)
-        secrets = Masker(trial.secrets.values())
-        problems += [f"leaves a secret in context.cache: {path}" for path in _files_with_secrets(secrets, shared)]
-    return problems
-
-
 def _check_step(test: _InterruptionTest, step: TrialStep) -> list[str]:
     """Test one step. If it has side effects, each fault needs a new sandbox."""
     if step.has_effects:
@@ -234,9 +188,41 @@ def _recover_teardown(test: _InterruptionTest, sandbox: Trial) -> list[str]:
 def _open_sandbox(test: _InterruptionTest, step: TrialStep) -> Iterator[Trial]:
     """Copy the checkout, and execute the unit in it first if the step needs a deployed unit, as `verify` does."""
     with test.trial.copied() as sandbox:
-        if step.executed:
+        needs_deployed_unit = step.executed
+        if needs_deployed_unit:
             sandbox.run(lambda context: execute(test.driver, test.unit, context))
         yield sandbox
+
+
+def planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial) -> list[str]:
+    """Plan a unit, execute it with an approval for a different change, and return the problems found."""
+    no_receipt = ReceiptFacts()
+
+    def run_plan(context: UnitContext) -> PlanOutcome:
+        return plan(driver, unit, context, no_receipt)
+
+    def apply(context: UnitContext) -> Outcome:
+        return execute(driver, unit, context)
+
+    cancellation_problems = trial.cancelled(
+        lambda context: driver.plan(unit, context, no_receipt), (Planned, Failed), " during plan"
+    )
+    return cancellation_problems + _plan_and_approval_problems("plan", driver, unit, trial, run_plan, apply)
+
+
+def teardown_planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial, receipt: ReceiptFacts) -> list[str]:
+    """Apply the checks of `planning_problems` to an executed unit's teardown."""
+
+    def run_plan(context: UnitContext) -> PlanOutcome:
+        return plan_teardown(driver, unit, context, receipt)
+
+    def apply(context: UnitContext) -> TeardownOutcome:
+        return tear_down(driver, unit, context, receipt, TeardownOrder())
+
+    cancellation_problems = trial.cancelled(
+        lambda context: driver.plan_teardown(unit, context, receipt), (Planned, Failed), " during plan_teardown"
+    )
+    return cancellation_problems + _plan_and_approval_problems("teardown plan", driver, unit, trial, run_plan, apply)
 
 
 def _plan_and_approval_problems(
@@ -309,6 +295,21 @@ def _file_digests(directory: Path) -> dict[str, str]:
         for path in sorted(directory.rglob("*"))
         if path.is_file()
     }
+
+
+def find_secret_leaks(driver: Driver, unit: ResolvedUnit, trial: Trial) -> list[str]:
+    """Report leaks of a unit's secrets and sensitive outputs."""
+    with trial.copied() as sandbox, private_folder() as shared:
+        outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
+        if not isinstance(outcome, Succeeded):
+            return [f"returns {outcome!r} instead of Succeeded"]
+        sandbox = replace(sandbox, shared=shared)  # All steps use this cache directory, which is searched below.
+        problems: list[str] = []
+        for step in trial_steps(driver, unit, ReceiptFacts(outcome.outputs, outcome.artifacts)):
+            problems += _step_leaks(unit, sandbox, step)
+        secrets = Masker(trial.secrets.values())
+        problems += [f"leaves a secret in context.cache: {path}" for path in _files_with_secrets(secrets, shared)]
+    return problems
 
 
 def _step_leaks(unit: ResolvedUnit, sandbox: Trial, step: TrialStep) -> list[str]:

@@ -110,7 +110,7 @@ def plan_teardown(unit: ResolvedUnit, context: ExecutionContext, receipt: Receip
     if context.source is None:
         return NO_PROJECT
     try:
-        tree = _Teardown(unit, context, context.source, receipt, TeardownOrder()).tree(after_phase_one=False)
+        tree = _Teardown(unit, context, context.source, receipt, TeardownOrder()).tree(expects_tree=True)
     except NylError as error:
         return failure_from_error(error)
     if isinstance(tree, Removed):  # The unit has no tree on the branch.
@@ -147,20 +147,20 @@ class _Teardown:
     def outcome(self, wait: Wait | None) -> TeardownOutcome:
         """Do the next step. `wait` is None before phase one. Raises NylError only if nothing was pushed."""
         self._check_preview_location()
-        # An operator can end the wait with `--confirm-removed` or `--allow-incomplete`.
-        wait_result = over_by_order(wait, self._order)
-        if wait is not None and not self._order.confirm_removed:
+        ended_by_operator = over_by_order(wait, self._order)
+        if ended_by_operator is None:
+            if wait is None:
+                return self._update_branch(self._remove_applications)
             polled = self._poll(wait)
-            if isinstance(polled, Over):  # The wait ended normally, so `--allow-incomplete` was not needed for it.
-                wait_result = polled
-            elif wait_result is None:
-                return polled
-        if wait_result is None:
-            return self._update_branch(self._remove_applications)
-        after_phase_one = wait is not None or self._order.confirm_removed
-        return self._update_branch(partial(self._remove_tree, wait_result, after_phase_one=after_phase_one))
+            return self._run_phase_two(polled) if isinstance(polled, Over) else polled
+        if self._order.confirm_removed:
+            return self._run_phase_two(ended_by_operator)
+        if wait is None:
+            return self._run_phase_two(ended_by_operator, expects_tree=True)
+        polled = self._poll(wait)
+        return self._run_phase_two(polled if isinstance(polled, Over) else ended_by_operator)
 
-    def tree(self, *, after_phase_one: bool) -> CurrentTree | Failed | Removed:
+    def tree(self, *, expects_tree: bool) -> CurrentTree | Failed | Removed:
         """Read the tree from the branch's head, or return the outcome if the unit owns none. Raises NylError.
 
         Unless `after_phase_one`, a missing tree is an incomplete teardown, because its workloads may still run.
@@ -168,7 +168,7 @@ class _Teardown:
         target = declared_target(self._source.project, self._unit.spec["target"])
         published = self._source.open_publication(target.publication)
         return current_tree(
-            self._unit, target, published, self._receipt, self._order, started=after_phase_one, source=self._source
+            self._unit, target, published, self._receipt, self._order, started=not expects_tree, source=self._source
         )
 
     def _check_preview_location(self) -> None:
@@ -184,7 +184,7 @@ class _Teardown:
 
     def _remove_applications(self) -> TeardownOutcome:
         """Run phase one, and start the wait."""
-        tree = self.tree(after_phase_one=False)
+        tree = self.tree(expects_tree=True)
         if isinstance(tree, Failed | Removed):
             return tree
         if stopped := self._context.confirm(lambda: planned_teardown(self._unit.environment, tree, self._policy)):
@@ -199,7 +199,9 @@ class _Teardown:
         if self._policy.strategy is WaitStrategy.DELAY and files.confirming:
             return retryable_failure(delay_problem(files.confirming))
         report_warnings(self._context, _deletion_warnings(files))
+        return self._push_and_start_wait(tree)
 
+    def _push_and_start_wait(self, tree: CurrentTree) -> TeardownOutcome:
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
         # Even without children, the catalog or the ApplicationSet may manage Applications that left the branch earlier.
@@ -207,7 +209,7 @@ class _Teardown:
         awaited = _awaited_applications(tree)
         # `former_children` is None if the receipt's commit is unavailable. Then there may have been Applications.
         if not awaited and tree.former_children is not None and not watches_parent:
-            return self._remove_tree(Over("there were no Applications to wait for"), after_phase_one=True)
+            return self._remove_tree(Over("there were no Applications to wait for"), expects_tree=False)
 
         is_right_cluster = False
         if children:
@@ -216,7 +218,7 @@ class _Teardown:
                 cluster_problem = check_cluster(self._kubectl, published_applications(tree.published))
                 is_right_cluster = not cluster_problem
             self._push_removal(tree, withdrawal_of_applications(tree.index, children))
-        wait = Wait(self._now(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
+        wait = Wait(self._commit_time(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
         if is_right_cluster:
             wait = replace(wait, seen_in=self._kubectl.cluster or "")
         # Return before observing, so that the engine records the Applications' names. `again` continues in this run.
@@ -237,14 +239,16 @@ class _Teardown:
         """Return `Over` if phase two may start now."""
         began = time.monotonic()
         wait, observation = self._observe(wait)
-        result = over_by_policy(self._policy, wait, self._now(), observation)
+        result = over_by_policy(self._policy, wait, self._commit_time(), observation)
         if result is None:
             return Waiting(why_it_waits(self._policy, wait, observation, self._confirm_command.line), wait.progress)
-        if wait.confirmed or time.monotonic() - began < _HOLD_CHECK_SECONDS:
+        ended_in_earlier_call = bool(wait.confirmed)
+        if ended_in_earlier_call or time.monotonic() - began < _HOLD_CHECK_SECONDS:
             return result
         # The wait is over, but an operator may have put a hold on the unit during the observation. Store the result
         # in `confirmed`, so that the engine checks for a hold and the next call starts phase two immediately.
-        return Waiting(result.confirmed, replace(wait, confirmed=result.confirmed).progress, again=True)
+        end_reason = result.confirmed
+        return Waiting(end_reason, replace(wait, confirmed=end_reason).progress, again=True)
 
     def _observe(self, wait: Wait) -> tuple[Wait, ClusterObservation | None]:
         if self._policy.strategy is not WaitStrategy.OBSERVE or wait.confirmed:
@@ -290,9 +294,12 @@ class _Teardown:
     def _kubectl(self) -> ClusterClient:
         return ClusterClient(self._context, argocd_context(self._source, self._unit.spec["target"]))
 
-    def _remove_tree(self, result: Over, *, after_phase_one: bool) -> TeardownOutcome:
+    def _run_phase_two(self, result: Over, *, expects_tree: bool = False) -> TeardownOutcome:
+        return self._update_branch(partial(self._remove_tree, result, expects_tree=expects_tree))
+
+    def _remove_tree(self, result: Over, *, expects_tree: bool) -> TeardownOutcome:
         """Run phase two. It fails if files were edited outside nyl. With `--allow-incomplete`, it leaves them."""
-        tree = self.tree(after_phase_one=after_phase_one)
+        tree = self.tree(expects_tree=expects_tree)
         if isinstance(tree, Failed):
             return tree
         if isinstance(tree, Removed):
@@ -316,7 +323,7 @@ class _Teardown:
     def _confirm_command(self) -> CommandLine:
         return command("teardown", self._unit.environment, unit=self._unit.name, confirm_removed=True)
 
-    def _now(self) -> Instant:
+    def _commit_time(self) -> Instant:
         return Instant(self._source.committer().seconds * 1_000_000_000)
 
 

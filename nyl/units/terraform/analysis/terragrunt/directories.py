@@ -17,7 +17,7 @@ from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import parse_files, read_module
 from nyl.units.terraform.analysis.syntax import Expression, HclBlock
 from nyl.units.terraform.analysis.terragrunt.config import UNIT_FILES, TerragruntConfig
-from nyl.units.terraform.analysis.values import CLONE, is_known
+from nyl.units.terraform.analysis.values import CLONE, Value, is_known
 
 STACK_FILE = "terragrunt.stack.hcl"
 _GENERATED = ".terragrunt-stack"
@@ -36,24 +36,33 @@ def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
     """Return the directories in which Terragrunt runs, without those whose file only configures other units."""
     configs = _configs(tree, files)
     included = {path for config in configs for path in config.includes}
-    # If `dev/clone` includes the file of `dev/base`, any `run --all` that finds `dev/clone` also runs `dev/base`.
     included_by_sibling = {
-        path for config in configs for path in config.includes if _grandparent(path) == _grandparent(config.path)
+        path for config in configs for path in config.includes if _in_sibling_directories(path, config.path)
     }
-    above_configs = {
+    parents_of_configs = {
         str(parent) if parent.name else "" for config in configs for parent in PurePosixPath(config.path).parents[1:]
     }
 
     def is_unit(config: TerragruntConfig) -> bool:
-        if read_module(tree, config.directory).files:  # the directory has Terraform files
+        has_terraform_files = bool(read_module(tree, config.directory).files)
+        if has_terraform_files:
             return True
-        if config.path in included_by_sibling and config.setting("terraform", "source"):
-            return True
-        is_leaf = config.directory not in above_configs
-        return config.path not in included and bool(is_leaf or config.includes or config.setting("terraform", "source"))
+        if config.path in included:
+            return config.path in included_by_sibling and _has_source(config)
+        if config.directory in parents_of_configs:
+            return bool(config.includes) or _has_source(config)
+        return True
 
     templates = set(_stack_templates(tree, files))
     return sorted(config.directory for config in configs if config.directory not in templates and is_unit(config))
+
+
+def _has_source(config: TerragruntConfig) -> bool:
+    return bool(config.setting("terraform", "source"))
+
+
+def _in_sibling_directories(file: str, other: str) -> bool:
+    return PurePosixPath(file).parents[1:2] == PurePosixPath(other).parents[1:2]
 
 
 def stack_directories(files: Sequence[str]) -> list[str]:
@@ -67,19 +76,21 @@ def stack_units(tree: SourceTree, files: Sequence[str]) -> list[StackUnit]:
     nested = set()
     for directory in directories:
         stack = _stack(tree, directory)
-        for _, get in stack.blocks("stack"):
-            nested |= set(_local_directories(tree, stack.resolve_source(get("source")))) - {directory}
+        for _, attribute in stack.blocks("stack"):
+            nested |= set(_local_directories(tree, stack.resolve_source(attribute("source")))) - {directory}
     outermost = (directory for directory in directories if directory not in nested)
     return [unit for directory in outermost for unit in _stack_units(tree, directory, directory, ())]
 
 
 def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: Collection[str]) -> list[str]:
     """Return the directories that a stack file generates, except `declared`, for which nyl already has a unit."""
-    missing = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
+    undeclared = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
     # For some blocks, only a parent of the directory is known. A nyl unit under that parent counts for such a block,
     # unless it matches another block exactly.
-    unmatched = set(declared) - {unit.directory for unit in units}
-    return sorted(each for each in missing if not any(PurePosixPath(path).is_relative_to(each) for path in unmatched))
+    unmatched_units = [PurePosixPath(path) for path in set(declared) - {unit.directory for unit in units}]
+    return sorted(
+        directory for directory in undeclared if not any(path.is_relative_to(directory) for path in unmatched_units)
+    )
 
 
 def wrapped_directories(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
@@ -101,7 +112,11 @@ def source_suffixes(tree: SourceTree, files: Sequence[str]) -> set[str]:
 
 
 def _stack(tree: SourceTree, directory: str) -> TerragruntConfig:
-    return TerragruntConfig(tree, directory, lambda _, default: default, [STACK_FILE])
+    return TerragruntConfig(tree, directory, _unset_variable, [STACK_FILE])
+
+
+def _unset_variable(_name: str, default: Value) -> Value:
+    return default
 
 
 def _stack_units(tree: SourceTree, source: str, target: str, outer_files: tuple[str, ...]) -> Iterator[StackUnit]:
@@ -112,14 +127,16 @@ def _stack_units(tree: SourceTree, source: str, target: str, outer_files: tuple[
         yield StackUnit(posixpath.join(target, _GENERATED), files)
         return
     for kind in ("unit", "stack"):
-        for _, get in stack.blocks(kind):
-            parent = target if get("no_dot_terragrunt_stack") is True else posixpath.join(target, _GENERATED)
-            path = get("path")
+        for _, attribute in stack.blocks(kind):
+            parent = target if attribute("no_dot_terragrunt_stack") is True else posixpath.join(target, _GENERATED)
+            path = attribute("path")
             if not is_known(path):
                 yield StackUnit(parent, files)
                 continue
             directory = posixpath.normpath(posixpath.join(parent, path))
-            template = _nested_stack(tree, stack.resolve_source(get("source")), files) if kind == "stack" else None
+            template = (
+                _nested_stack(tree, stack.resolve_source(attribute("source")), files) if kind == "stack" else None
+            )
             if template is None:
                 yield StackUnit(directory, files)
             else:
@@ -141,17 +158,13 @@ def _stack_templates(tree: SourceTree, files: Sequence[str]) -> Iterator[str | N
         stack = _stack(tree, directory)
         if stack.syntax_errors:
             continue
-        for _, get in stack.blocks("unit"):
-            yield from _local_directories(tree, stack.resolve_source(get("source")))
+        for _, attribute in stack.blocks("unit"):
+            yield from _local_directories(tree, stack.resolve_source(attribute("source")))
 
 
 def _local_directories(tree: SourceTree, sources: Sequence[str]) -> Iterator[str | None]:
     root = f"{CLONE}/"  # a local source is absolute, with this placeholder for the repository root
     return (tree.resolve(source[len(root) :]).path for source in sources if source.startswith(CLONE))
-
-
-def _grandparent(path: str) -> Sequence[PurePosixPath]:
-    return PurePosixPath(path).parents[1:2]  # empty for a file in the repository root
 
 
 def _sources(file: HclBlock) -> list[Expression]:
@@ -168,4 +181,4 @@ def _literals(expression: Expression) -> Iterator[str]:
 
 def _configs(tree: SourceTree, files: Sequence[str]) -> list[TerragruntConfig]:
     directories = {posixpath.dirname(path) for path in files if posixpath.basename(path) in UNIT_FILES}
-    return [TerragruntConfig(tree, directory, lambda _, default: default) for directory in sorted(directories)]
+    return [TerragruntConfig(tree, directory, _unset_variable) for directory in sorted(directories)]
