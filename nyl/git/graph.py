@@ -53,7 +53,7 @@ class CommitGraph:
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
         self._nodes = _recorded_nodes(repository)
-        self._absent: set[str] = set()
+        self._unknown: set[str] = set()
 
     def __contains__(self, commit: str) -> bool:
         """Check whether a commit is known."""
@@ -69,8 +69,8 @@ class CommitGraph:
         pending = list(tips)
         # A recorded commit can have a parent that only the clone has. Each round loads those with one Git process.
         while pending:
-            self._read_local(pending)
-            not_loaded = []
+            self._load_from_clone(pending)
+            to_load = []
             while pending:
                 commit = pending.pop()
                 if commit in reached:
@@ -78,11 +78,11 @@ class CommitGraph:
                 if commit in self._nodes:
                     reached.add(commit)
                     pending += self._nodes[commit].parents
-                elif commit in self._absent:
+                elif commit in self._unknown:
                     reached.add(commit)
                 else:
-                    not_loaded.append(commit)
-            pending = not_loaded
+                    to_load.append(commit)
+            pending = to_load
         return reached
 
     def cut_off(self, commits: Set[str], excluded: Set[str]) -> dict[str, int]:
@@ -102,10 +102,10 @@ class CommitGraph:
         parents = {parent for node in nodes.values() for parent in node.parents}
         return sorted(commits - parents, key=lambda commit: (nodes[commit].time, commit), reverse=True)
 
-    def _read_local(self, commits: Collection[str]) -> None:
-        unread = set(commits).difference(self._nodes, self._absent)
+    def _load_from_clone(self, commits: Collection[str]) -> None:
+        unread = set(commits).difference(self._nodes, self._unknown)
         self._nodes.update(read_nodes(self._repository, unread))
-        self._absent.update(unread.difference(self._nodes))
+        self._unknown.update(unread.difference(self._nodes))
 
 
 def read_nodes(repository: Repository, tips: Collection[str]) -> dict[str, CommitNode]:

@@ -34,7 +34,10 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
         unit = units.get((diagnostic.environment or "", diagnostic.unit or ""))
         message = diagnostic.message
         if unit is not None and isinstance(message, Sentence):
-            parts = (pointer_to(str(part), diagnostics) or reworded(part, unit.changed) for part in message.parts)
+            parts = []
+            for part in message.parts:
+                see_other_diagnostic = pointer_to(str(part), diagnostics)
+                parts.append(see_other_diagnostic or reworded(part, unit.changed))
             message = message.separator.join(parts)
         elif diagnostic.unit:
             message = reworded(message)
@@ -64,12 +67,12 @@ def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
     for each in diagnostics:
         if each.code is Code.UNIT_MOVED:
             rename_fixes.setdefault(each.environment, []).append(each.fix)
-    shared = {(each.environment, each.unit) for each in diagnostics if each.code is Code.PREVIEW_SHARED}
+    shared_by_preview = {(each.environment, each.unit) for each in diagnostics if each.code is Code.PREVIEW_SHARED}
 
     def explained_by(diagnostic: Diagnostic) -> Code | None:
         # The fix for a released unit is to delete its resources. But if a preview only shared them, their owner will
         # tear them down.
-        if diagnostic.code is Code.UNIT_RELEASED and (diagnostic.environment, diagnostic.unit) in shared:
+        if diagnostic.code is Code.UNIT_RELEASED and (diagnostic.environment, diagnostic.unit) in shared_by_preview:
             return Code.PREVIEW_SHARED
         fixes = rename_fixes.get(diagnostic.environment)
         if not fixes or diagnostic.code is Code.UNIT_MOVED:
@@ -98,8 +101,8 @@ def merged_warnings(diagnostics: Iterable[Diagnostic]) -> list[Diagnostic]:
 
 def merge_key(diagnostic: Diagnostic) -> Diagnostic:
     """Return a value that is equal for the diagnostics that `merged_warnings` merges."""
-    is_shared = diagnostic.code in _MERGED_CODES and diagnostic.severity is Severity.WARNING and diagnostic.unit
-    return replace(diagnostic, environment=None, unit=None) if is_shared else diagnostic
+    is_mergeable = diagnostic.code in _MERGED_CODES and diagnostic.severity is Severity.WARNING and diagnostic.unit
+    return replace(diagnostic, environment=None, unit=None) if is_mergeable else diagnostic
 
 
 def pointer_to(text: str, diagnostics: Iterable[Diagnostic]) -> str:

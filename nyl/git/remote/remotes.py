@@ -65,7 +65,7 @@ _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", 
 
 _UNREPORTED = b"\t[remote failure]"
 """A push's summary for a ref if the connection was lost before the remote reported the result."""
-_UNSENT = "[rejected]"
+_NOT_SENT = "[rejected]"
 """A push's summary for a ref that Git did not send, because the remote advertised an unexpected value for it."""
 _DATE_HEADER = re.compile(r"<= Recv header: date: (.+)", re.IGNORECASE)
 _PEELED = "^{}"
@@ -133,12 +133,12 @@ class Remote:
         receiver = receive_pack(self._repository, self._url)
         command += [f"--receive-pack={receiver}"] if receiver else []
         command += ["--", self._address, *(f"{update.new or ''}:{update.ref}" for update in updates)]
-        step = replace(self._network_command(command, "push to"), go_on=go_on)
-        answer = run_network_command(self._repository, step, lambda result: _has_push_status(result) or not go_on())
-        if not _has_push_status(answer.result):
+        push = replace(self._network_command(command, "push to"), go_on=go_on)
+        last = run_network_command(self._repository, push, lambda result: _has_push_status(result) or not go_on())
+        if not _has_push_status(last.result):
             unknown = {update.ref: RefStatus.UNKNOWN for update in updates}
-            return PushResult(unknown, text=answer.result.stderr, answered=False, tries=answer.tries)
-        pushed = _parse_push_status(updates, answer.result, answer.tries)
+            return PushResult(unknown, text=last.result.stderr, answered=False, tries=last.tries)
+        pushed = _parse_push_status(updates, last.result, last.tries)
         if RefStatus.REFUSED in pushed.statuses.values():
             self._repository.signing.record_rejection(pushed.output)
         return pushed
@@ -176,7 +176,8 @@ class Remote:
             old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
             # The depth applies to the `complete` refs too. If a tip is new on the boundary, its history was cut off.
-            truncated = (boundary(self._repository) - old_boundary).intersection(matching(refs, complete).values())
+            added_to_boundary = boundary(self._repository) - old_boundary
+            truncated = added_to_boundary.intersection(matching(refs, complete).values())
             if truncated:
                 # Fetch again without a depth. Delete those refs first, or Git would skip the commits that they reach.
                 deletions = "".join(f"delete {namespace}/{ref}\n" for ref, oid in refs.items() if oid in truncated)
@@ -221,8 +222,8 @@ class Remote:
         if not oids:
             return True
         with self._lock_namespace(()) as namespace, preserving_history(self._repository):
-            step = self._fetch_by_id_command(namespace, oids, depth)
-            return succeeded(run_network_command_once(self._repository, step))
+            fetch = self._fetch_by_id_command(namespace, oids, depth)
+            return succeeded(run_network_command_once(self._repository, fetch))
 
     def request_commits(self, oids: Collection[str], depth: int) -> CommitFetch:
         """Like `fetch_commits`, but retry, and raise NYL-REMOTE-UNAVAILABLE if the connection fails."""
@@ -261,8 +262,8 @@ class Remote:
         refspecs = [f"+{oid}:{namespace}/{COMMITS}{oid}" for oid in oids] if len(oids) <= _MAX_COMMIT_REFS else oids
         return replace(self._network_command(command, "fetch from"), stdin="\n".join(refspecs).encode())
 
-    def _request(self, repository: Repository, step: NetworkCommand) -> tuple[CommitFetch, GitResult]:
-        result = run_network_command(repository, step, lambda last: commit_fetch(last) is not None).result
+    def _request(self, repository: Repository, fetch: NetworkCommand) -> tuple[CommitFetch, GitResult]:
+        result = run_network_command(repository, fetch, lambda attempt: commit_fetch(attempt) is not None).result
         outcome = commit_fetch(result)
         if outcome is None:
             raise fetch_error(self._repository, self.description, result)
@@ -293,8 +294,8 @@ class Remote:
 
         if not self._url.startswith(("http://", "https://")):
             return None
-        step = self._network_command(("ls-remote", "--", self._address, "HEAD"), "read the time of")
-        traced = replace(step, variables={"GIT_TRACE_CURL": "1", "GIT_TRACE_CURL_NO_DATA": "1"})
+        query = self._network_command(("ls-remote", "--", self._address, "HEAD"), "read the time of")
+        traced = replace(query, variables={"GIT_TRACE_CURL": "1", "GIT_TRACE_CURL_NO_DATA": "1"})
         dates = _DATE_HEADER.findall(run_network_command_once(self._repository, traced).stderr)
         try:
             return Instant(0) + timedelta(seconds=parsedate_to_datetime(dates[-1]).timestamp())
@@ -453,7 +454,7 @@ def _parse_push_status(updates: Sequence[RefUpdate], result: GitResult, tries: i
         names, _, summary = rest.partition("\t")
         ref = names.rpartition(":")[2]
         if flag in _PORCELAIN_FLAGS and ref in statuses:
-            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_UNSENT) else _PORCELAIN_FLAGS[flag]
+            statuses[ref] = RefStatus.OUTPACED if summary.startswith(_NOT_SENT) else _PORCELAIN_FLAGS[flag]
             if flag == "!":
                 reasons[ref] = without_credentials(summary.partition("] ")[2].strip("()") or summary)
     return PushResult(statuses, reasons, result.stderr, answered=True, tries=tries)

@@ -119,17 +119,19 @@ class ClusterRoute(Struct, frozen=True):
 
     def shares_cluster(self, other: "ClusterRoute") -> bool:
         """Check whether both targets' objects are in one cluster."""
-        if self.shares_argocd(other):
-            name = _registered_name(self.cluster.destination)
-            other_name = _registered_name(other.cluster.destination)
-            if name is not None and other_name is not None:
-                if name == other_name:
-                    return True
-                # An Argo CD that manages other Clusters distinguishes them by name, even if they share a context.
-                manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
-                if manages_other_clusters:
-                    return False
+        if self.shares_argocd(other) and self._names_decide(other):
+            return _registered_name(self.cluster.destination) == _registered_name(other.cluster.destination)
         return is_same_cluster(self._actual_cluster, other._actual_cluster)
+
+    def _names_decide(self, other: "ClusterRoute") -> bool:
+        """Check whether the destinations' names in one Argo CD are enough to tell if they are the same cluster."""
+        name = _registered_name(self.cluster.destination)
+        other_name = _registered_name(other.cluster.destination)
+        if name is None or other_name is None:
+            return False
+        # An Argo CD that manages other Clusters distinguishes them by name, even if they share a context.
+        manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
+        return name == other_name or manages_other_clusters
 
     def argocd_assumption(self, other: "ClusterRoute") -> SharedContext | None:
         """If `shares_argocd` is true only because two Clusters have the same context name, return those Clusters."""
@@ -258,7 +260,9 @@ def _cluster(declarations: Declarations, owner: DeploymentTarget | ArgoCDInstanc
 def _argocd(declarations: Declarations, target: DeploymentTarget) -> ArgoCDInstance:
     instances = declarations.argocd_instances
     if target.argocd is None and not instances:
-        return ArgoCDInstance(_IMPLICIT_NAMESPACE, _IMPLICIT_NAMESPACE, None, {}, None)
+        return ArgoCDInstance(
+            name=_IMPLICIT_NAMESPACE, namespace=_IMPLICIT_NAMESPACE, cluster=None, catalog_defaults={}, location=None
+        )
     if target.argocd is None and len(instances) == 1:
         return next(iter(instances.values()))
     if target.argocd is not None and target.argocd in instances:

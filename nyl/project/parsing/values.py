@@ -60,31 +60,6 @@ OPTIONAL_MAPPINGS = ("metadata.labels", "metadata.annotations", "spec.values", "
 _VALIDATORS: dict[int, Any] = {}
 
 
-class ValidatedResource(Struct, frozen=True):
-    """The resource that validation errors are about."""
-
-    phrase: str
-    """The resource's name in messages, such as `Environment dev`."""
-    file: str
-    line_of: Callable[[str], int]
-    """Maps a JSON pointer to a line in `file`."""
-    unit: str | None = None
-    environment: str | None = None
-    root: str = ""
-    """The part that is validated, such as `/spec`, or "" for the whole resource. Error pointers are relative to it."""
-
-    @property
-    def kind(self) -> str:
-        """The first word of `phrase`."""
-        return self.phrase.partition(" ")[0]
-
-    def error(self, pointer: str, message: str, fix: str, code: Code = Code.RESOURCE_INVALID) -> NylError:
-        """Return an error located at `pointer`."""
-        location = Location(self.file, self.line_of(pointer))
-        message = f"{location}: {self.phrase}: {message}"
-        return NylError(code, message, fix, location=location, unit=self.unit, environment=self.environment)
-
-
 def parse_text(text: str, file: str, line: int, text_fields: Collection[tuple[str, ...]] = ()) -> dict[str, Any]:
     """Parse a document that starts at `line` of `file` as a mapping. Raises NYL-YAML-INVALID.
 
@@ -111,129 +86,17 @@ def parse_text(text: str, file: str, line: int, text_fields: Collection[tuple[st
     )
 
 
-def static_kinds() -> tuple[str, ...]:
-    """Return the kinds of `k8s.gitops.nyl/v1` that cannot contain templates."""
-    return tuple(_STATIC_FILES)
-
-
-@cache
-def literal_schema(kind: str) -> Mapping[str, Any]:
-    """Return a kind's schema without its templated `spec`."""
-    schema = resource_schema(kind)
-    properties = {name: field for name, field in schema["properties"].items() if name != "spec"}
-    return {**schema, "properties": properties}
-
-
-@cache
-def resource_schema(kind: str) -> Mapping[str, Any]:
-    """Return the schema of a non-unit kind. Raises KeyError for other kinds."""
-    return _load_schema({**_RESOURCE_FILES, **_KUBERNETES_FILES, **_BUNDLE_FILES}[kind])
-
-
-@cache
-def rendered_schema(kind: str) -> Mapping[str, Any]:
-    """Return the schema of a kind's rendered spec."""
-    schema = resource_schema(kind)
-    return {**schema["properties"]["spec"], "$defs": schema["$defs"]}
-
-
-def shared_fields() -> frozenset[str]:
-    """Return the spec fields that all units have, and that a driver therefore must not define.
-
-    `attestations` and `forwardOnly` were added later. A driver may already have such a field, which keeps its meaning.
-    """
-    return frozenset(_load_schema("unit-common")["properties"]) - {"attestations", "forwardOnly"}
-
-
-def schema_of(kind: str | None, kinds: UnitKinds) -> Mapping[str, Any]:
-    """Return the schema for `nyl schema KIND`, or one for all kinds if `kind` is None. Raises NYL-KIND-UNKNOWN."""
-    unit_versions = {name: version for version in sorted(kinds.groups()) for name in kinds.names(version)}
-    if kind is None:
-        names = (*_RESOURCE_FILES, *_KUBERNETES_FILES, "HelmChart", "Kustomize", "RemoteManifest")
-        schemas = [resource_schema(name) for name in names]
-        schemas += [_installed_schema(version, name, kinds) for name, version in unit_versions.items()]
-        return _schema_by_kind(schemas)
-    non_unit_kinds = (*_RESOURCE_FILES, *_KUBERNETES_FILES, *_BUNDLE_FILES)
-    if kind in non_unit_kinds:
-        return resource_schema(kind)
-    if kind in unit_versions:
-        return _installed_schema(unit_versions[kind], kind, kinds)
-    known = [*non_unit_kinds, *unit_versions]
-    raise NylError(Code.KIND_UNKNOWN, f"Unknown kind `{kind}`.", suggest(kind, known, "kind"))
-
-
-@cache
-def envelope_schema() -> Mapping[str, Any]:
-    """Return the schema of a unit document without its spec."""
-    return _load_schema("unit-envelope")
-
-
-def settings_schema() -> Mapping[str, Any]:
-    """Return the schema of nyl.toml, without the unit kinds. Only editors use it."""
-    return _load_schema("settings")
-
-
-def spec_schema(kind: UnitKind) -> Mapping[str, Any]:
-    """Return the schema of a unit's rendered spec, with common and kind-specific fields."""
-    common = _load_schema("unit-common")
-    specific = kind.schema
-    return {
-        **{key: value for key, value in specific.items() if key not in ("title", "$defs")},
-        "type": "object",
-        "additionalProperties": False,
-        "properties": {**common["properties"], **specific.get("properties", {})},
-        "required": list(specific.get("required", ())),
-        "$defs": {**common["$defs"], **specific.get("$defs", {})},
-    }
-
-
-def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], place: Location) -> NylError:
-    """Return the error for a kind that is not among the `known` kinds of its API group."""
-    problem = f"unknown kind `{kind}`" if isinstance(kind, str) else "missing or invalid `kind`"
-    message = f"{place}: {problem} for API version {api_version}."
-    if not known:
-        fix = "install the driver's package, or use a kind from `nyl get kinds`"
-    elif expected := _api_version_of(kind):
-        fix = f"use `apiVersion: {expected}` for this kind"
-    elif api_version == RESOURCES and nearest(str(kind), known) is None:
-        # The kind is not a typo of a known one, so it may be a unit with the wrong `apiVersion`.
-        fix = f"use `apiVersion: {UNITS}` for a unit, or {suggest(str(kind), known, 'kind')}"
-    else:
-        fix = suggest(str(kind), known, "kind")
-    return NylError(Code.KIND_UNKNOWN, message, fix, location=place)
-
-
-def resource_kinds() -> tuple[str, ...]:
-    """Return the kinds of `gitops.nyl/v1`."""
-    return tuple(_RESOURCE_FILES)
-
-
-def kubernetes_kinds() -> tuple[str, ...]:
-    """Return the kinds that configure Kubernetes rendering."""
-    return tuple(_KUBERNETES_FILES)
-
-
-def bundle_kinds() -> tuple[str, ...]:
-    """Return the kinds that expand to other objects in a Release's bundle."""
-    return tuple(_BUNDLE_FILES)
-
-
-def unknown_group_fix(kind: str, api_version: str) -> str:
-    """Return the fix for an unknown API version that resembles one of nyl's."""
-    closest = nearest(api_version, BUILT_IN_GROUPS)
-    expected = _api_version_of(kind)
-    if not expected:
-        # `_api_version_of` knows every kind of `k8s.nyl/v1`, so that group would be the wrong suggestion here.
-        expected = closest if closest and closest != BUNDLES else UNITS
-    return f"write `apiVersion: {expected}`, or use another API group if the document is not meant for nyl"
-
-
-def resource_error(
-    subject: ValidatedResource, pointer: str, sentence: str, fix: str, code: Code = Code.RESOURCE_INVALID
-) -> NylError:
-    """Return an error for the field at `pointer`. `sentence` follows the field's name."""
-    field = field_path(subject.root + pointer)
-    return subject.error(pointer, f"`{field}` {sentence}" if field else sentence, fix, code)
+def _drop_empty(resource: dict[str, Any]) -> None:
+    """Treat a resource's `values:`, `labels:` or `annotations:` without entries as omitted."""
+    if "apiVersion" not in resource:
+        return
+    for path in OPTIONAL_MAPPINGS:
+        *parents, name = path.split(".")
+        section: Any = resource
+        for parent in parents:
+            section = section.get(parent) if isinstance(section, dict) else None
+        if isinstance(section, dict) and section.get(name) is None:
+            section.pop(name, None)
 
 
 class DocumentLines:
@@ -248,6 +111,31 @@ class DocumentLines:
         from nyl.core.yaml.io import line_of
 
         return max(line_of(self._data, 0, pointer), 1) + self._line - 1
+
+
+class ValidatedResource(Struct, frozen=True):
+    """The resource that validation errors are about."""
+
+    phrase: str
+    """The resource's name in messages, such as `Environment dev`."""
+    file: str
+    line_of: Callable[[str], int]
+    """Maps a JSON pointer to a line in `file`."""
+    unit: str | None = None
+    environment: str | None = None
+    root: str = ""
+    """The part that is validated, such as `/spec`, or "" for the whole resource. Error pointers are relative to it."""
+
+    @property
+    def kind(self) -> str:
+        """The first word of `phrase`."""
+        return self.phrase.partition(" ")[0]
+
+    def error(self, pointer: str, message: str, fix: str, code: Code = Code.RESOURCE_INVALID) -> NylError:
+        """Return an error located at `pointer`."""
+        location = Location(self.file, self.line_of(pointer))
+        message = f"{location}: {self.phrase}: {message}"
+        return NylError(code, message, fix, location=location, unit=self.unit, environment=self.environment)
 
 
 def value_problems(
@@ -265,81 +153,20 @@ def schema_errors(found: Iterable["SchemaProblem"], subject: ValidatedResource) 
     return [subject.error(problem.pointer, problem.message(root), _fix(problem, subject)) for problem in found]
 
 
+def resource_error(
+    subject: ValidatedResource, pointer: str, sentence: str, fix: str, code: Code = Code.RESOURCE_INVALID
+) -> NylError:
+    """Return an error for the field at `pointer`. `sentence` follows the field's name."""
+    field = field_path(subject.root + pointer)
+    return subject.error(pointer, f"`{field}` {sentence}" if field else sentence, fix, code)
+
+
 def resource_display_name(value: Mapping[str, Any]) -> str:
     """Return a document's kind and name for messages, such as `Environment dev`."""
     metadata = value.get("metadata")
     name = metadata.get("name") if isinstance(metadata, dict) else None
     kind = value.get("kind")
     return " ".join(str(part)[:80] for part in (kind if isinstance(kind, str) else "resource", name) if part)
-
-
-def _drop_empty(resource: dict[str, Any]) -> None:
-    """Treat a resource's `values:`, `labels:` or `annotations:` without entries as omitted."""
-    if "apiVersion" not in resource:
-        return
-    for path in OPTIONAL_MAPPINGS:
-        *parents, name = path.split(".")
-        section: Any = resource
-        for parent in parents:
-            section = section.get(parent) if isinstance(section, dict) else None
-        if isinstance(section, dict) and section.get(name) is None:
-            section.pop(name, None)
-
-
-@cache
-def _load_schema(name: str) -> Mapping[str, Any]:
-    text = (Path(__file__).parents[1] / "schemas" / f"{name}.json").read_text("utf-8")
-    schema: Mapping[str, Any] = json.loads(text)
-    return schema
-
-
-def _schema_by_kind(schemas: list[Mapping[str, Any]]) -> Mapping[str, Any]:
-    """Combine schemas, selected by `kind`. Each gets an `$id`, so that its references resolve to its own `$defs`."""
-    branches = [
-        {
-            "if": {"properties": {"kind": schema["properties"]["kind"]}},
-            "then": {"$id": f"nyl:{schema['title']}", **schema},
-        }
-        for schema in schemas
-    ]
-    names = [schema["title"] for schema in schemas]
-    return {
-        "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "nyl resource",
-        "type": "object",
-        "required": ["apiVersion", "kind", "metadata"],
-        "properties": {"kind": {"enum": names}},
-        "allOf": branches,
-    }
-
-
-def _installed_schema(api_version: str, name: str, kinds: UnitKinds) -> Mapping[str, Any]:
-    kind = kinds.find(api_version, name)
-    if kind is None:
-        raise NylError(Code.KIND_UNKNOWN, f"The driver for {name} is not installed.", "install the driver's package")
-    return unit_schema(kind)
-
-
-def unit_schema(kind: UnitKind) -> Mapping[str, Any]:
-    """Return the schema of a complete unit document after rendering."""
-    envelope = envelope_schema()
-    spec = dict(spec_schema(kind))
-    definitions = {**spec.pop("$defs"), **envelope["$defs"]}
-    properties = {
-        **envelope["properties"],
-        "apiVersion": {"const": kind.api_version, "description": "The driver's API group and version."},
-        "kind": {"const": kind.kind, "description": "The unit kind."},
-        "spec": {"description": "The unit's configuration.", **spec},
-    }
-    return {**envelope, "title": kind.kind, "properties": properties, "$defs": definitions}
-
-
-def _api_version_of(kind: object) -> str | None:
-    """Return the API version of a built-in non-unit kind."""
-    if kind not in (*resource_kinds(), *kubernetes_kinds(), *bundle_kinds()) or kind == "Component":
-        return None
-    versions = resource_schema(str(kind))["properties"]["apiVersion"]
-    return str(versions["const"] if "const" in versions else versions["enum"][0])
 
 
 def _validator(schema: Mapping[str, Any]) -> Any:
@@ -363,6 +190,179 @@ def _fix(problem: "SchemaProblem", subject: ValidatedResource) -> str:
     if not parent and problem.suggests_removal:
         return "indent it under `spec:`, or remove it"
     return problem.fix
+
+
+@cache
+def resource_schema(kind: str) -> Mapping[str, Any]:
+    """Return the schema of a non-unit kind. Raises KeyError for other kinds."""
+    return _load_schema({**_RESOURCE_FILES, **_KUBERNETES_FILES, **_BUNDLE_FILES}[kind])
+
+
+@cache
+def literal_schema(kind: str) -> Mapping[str, Any]:
+    """Return a kind's schema without its templated `spec`."""
+    schema = resource_schema(kind)
+    properties = {name: field for name, field in schema["properties"].items() if name != "spec"}
+    return {**schema, "properties": properties}
+
+
+@cache
+def rendered_schema(kind: str) -> Mapping[str, Any]:
+    """Return the schema of a kind's rendered spec."""
+    schema = resource_schema(kind)
+    return {**schema["properties"]["spec"], "$defs": schema["$defs"]}
+
+
+@cache
+def envelope_schema() -> Mapping[str, Any]:
+    """Return the schema of a unit document without its spec."""
+    return _load_schema("unit-envelope")
+
+
+def spec_schema(kind: UnitKind) -> Mapping[str, Any]:
+    """Return the schema of a unit's rendered spec, with common and kind-specific fields."""
+    common = _load_schema("unit-common")
+    specific = kind.schema
+    return {
+        **{key: value for key, value in specific.items() if key not in ("title", "$defs")},
+        "type": "object",
+        "additionalProperties": False,
+        "properties": {**common["properties"], **specific.get("properties", {})},
+        "required": list(specific.get("required", ())),
+        "$defs": {**common["$defs"], **specific.get("$defs", {})},
+    }
+
+
+def unit_schema(kind: UnitKind) -> Mapping[str, Any]:
+    """Return the schema of a complete unit document after rendering."""
+    envelope = envelope_schema()
+    spec = dict(spec_schema(kind))
+    definitions = {**spec.pop("$defs"), **envelope["$defs"]}
+    properties = {
+        **envelope["properties"],
+        "apiVersion": {"const": kind.api_version, "description": "The driver's API group and version."},
+        "kind": {"const": kind.kind, "description": "The unit kind."},
+        "spec": {"description": "The unit's configuration.", **spec},
+    }
+    return {**envelope, "title": kind.kind, "properties": properties, "$defs": definitions}
+
+
+def shared_fields() -> frozenset[str]:
+    """Return the spec fields that all units have, and that a driver therefore must not define.
+
+    `attestations` and `forwardOnly` were added later. A driver may already have such a field, which keeps its meaning.
+    """
+    return frozenset(_load_schema("unit-common")["properties"]) - {"attestations", "forwardOnly"}
+
+
+def settings_schema() -> Mapping[str, Any]:
+    """Return the schema of nyl.toml, without the unit kinds. Only editors use it."""
+    return _load_schema("settings")
+
+
+def schema_of(kind: str | None, kinds: UnitKinds) -> Mapping[str, Any]:
+    """Return the schema for `nyl schema KIND`, or one for all kinds if `kind` is None. Raises NYL-KIND-UNKNOWN."""
+    unit_versions = {name: version for version in sorted(kinds.groups()) for name in kinds.names(version)}
+    if kind is None:
+        names = (*_RESOURCE_FILES, *_KUBERNETES_FILES, "HelmChart", "Kustomize", "RemoteManifest")
+        schemas = [resource_schema(name) for name in names]
+        schemas += [_installed_schema(version, name, kinds) for name, version in unit_versions.items()]
+        return _schema_by_kind(schemas)
+    non_unit_kinds = (*_RESOURCE_FILES, *_KUBERNETES_FILES, *_BUNDLE_FILES)
+    if kind in non_unit_kinds:
+        return resource_schema(kind)
+    if kind in unit_versions:
+        return _installed_schema(unit_versions[kind], kind, kinds)
+    known = [*non_unit_kinds, *unit_versions]
+    raise NylError(Code.KIND_UNKNOWN, f"Unknown kind `{kind}`.", suggest(kind, known, "kind"))
+
+
+def _installed_schema(api_version: str, name: str, kinds: UnitKinds) -> Mapping[str, Any]:
+    kind = kinds.find(api_version, name)
+    if kind is None:
+        raise NylError(Code.KIND_UNKNOWN, f"The driver for {name} is not installed.", "install the driver's package")
+    return unit_schema(kind)
+
+
+def _schema_by_kind(schemas: list[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Combine schemas, selected by `kind`. Each gets an `$id`, so that its references resolve to its own `$defs`."""
+    branches = [
+        {
+            "if": {"properties": {"kind": schema["properties"]["kind"]}},
+            "then": {"$id": f"nyl:{schema['title']}", **schema},
+        }
+        for schema in schemas
+    ]
+    names = [schema["title"] for schema in schemas]
+    return {
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "title": "nyl resource",
+        "type": "object",
+        "required": ["apiVersion", "kind", "metadata"],
+        "properties": {"kind": {"enum": names}},
+        "allOf": branches,
+    }
+
+
+@cache
+def _load_schema(name: str) -> Mapping[str, Any]:
+    text = (Path(__file__).parents[1] / "schemas" / f"{name}.json").read_text("utf-8")
+    schema: Mapping[str, Any] = json.loads(text)
+    return schema
+
+
+def resource_kinds() -> tuple[str, ...]:
+    """Return the kinds of `gitops.nyl/v1`."""
+    return tuple(_RESOURCE_FILES)
+
+
+def kubernetes_kinds() -> tuple[str, ...]:
+    """Return the kinds that configure Kubernetes rendering."""
+    return tuple(_KUBERNETES_FILES)
+
+
+def static_kinds() -> tuple[str, ...]:
+    """Return the kinds of `k8s.gitops.nyl/v1` that cannot contain templates."""
+    return tuple(_STATIC_FILES)
+
+
+def bundle_kinds() -> tuple[str, ...]:
+    """Return the kinds that expand to other objects in a Release's bundle."""
+    return tuple(_BUNDLE_FILES)
+
+
+def unknown_kind(kind: object, api_version: str, known: tuple[str, ...], place: Location) -> NylError:
+    """Return the error for a kind that is not among the `known` kinds of its API group."""
+    problem = f"unknown kind `{kind}`" if isinstance(kind, str) else "missing or invalid `kind`"
+    message = f"{place}: {problem} for API version {api_version}."
+    if not known:
+        fix = "install the driver's package, or use a kind from `nyl get kinds`"
+    elif expected := _api_version_of(kind):
+        fix = f"use `apiVersion: {expected}` for this kind"
+    elif api_version == RESOURCES and nearest(str(kind), known) is None:
+        # The kind is not a typo of a known one, so it may be a unit with the wrong `apiVersion`.
+        fix = f"use `apiVersion: {UNITS}` for a unit, or {suggest(str(kind), known, 'kind')}"
+    else:
+        fix = suggest(str(kind), known, "kind")
+    return NylError(Code.KIND_UNKNOWN, message, fix, location=place)
+
+
+def unknown_group_fix(kind: str, api_version: str) -> str:
+    """Return the fix for an unknown API version that resembles one of nyl's."""
+    closest = nearest(api_version, BUILT_IN_GROUPS)
+    expected = _api_version_of(kind)
+    if not expected:
+        # `_api_version_of` knows every kind of `k8s.nyl/v1`, so that group would be the wrong suggestion here.
+        expected = closest if closest and closest != BUNDLES else UNITS
+    return f"write `apiVersion: {expected}`, or use another API group if the document is not meant for nyl"
+
+
+def _api_version_of(kind: object) -> str | None:
+    """Return the API version of a built-in non-unit kind."""
+    if kind not in (*resource_kinds(), *kubernetes_kinds(), *bundle_kinds()) or kind == "Component":
+        return None
+    versions = resource_schema(str(kind))["properties"]["apiVersion"]
+    return str(versions["const"] if "const" in versions else versions["enum"][0])
 
 
 offer_released_names(__name__)
