@@ -22,7 +22,8 @@ REASON = "<text>"
 class Sentence(str):
     """A string that keeps the parts from which it was joined.
 
-    An f-string or a slice returns a plain `str` without the parts. Convert a sentence that way before you store it.
+    An f-string or a slice returns a plain `str` without the parts. msgspec cannot encode a sentence, so convert it
+    to a plain `str` before you store it.
     """
 
     separator: ClassVar[str] = ""
@@ -98,7 +99,7 @@ class CommandLine:
 
     @property
     def environment(self) -> str:
-        """The text after `-e`, if any: `dev`, or `dev -e prod` for two. Only the former can match a name."""
+        """The text after the first `-e`: '', `dev`, or `dev -e prod` for two, which equals no environment's name."""
         return " -e ".join(self.environments)
 
     @property

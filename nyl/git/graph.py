@@ -54,6 +54,7 @@ class CommitGraph:
         self._repository = repository
         self._nodes = _recorded_nodes(repository)
         self._unknown: set[str] = set()
+        """The commits that were looked up, and that are neither recorded nor in the clone."""
 
     def __contains__(self, commit: str) -> bool:
         """Check whether a commit is known."""
@@ -67,7 +68,8 @@ class CommitGraph:
         """Return the tips and their ancestors. Each path ends at a root or at an unknown commit, which is included."""
         reached = set[str]()
         pending = list(tips)
-        # A recorded commit can have a parent that only the clone has. Each round loads those with one Git process.
+        # A recorded commit can have a parent that only the clone has. The inner loop walks the loaded commits and
+        # collects such parents in `to_load`, so that the next round loads them all with one Git process.
         while pending:
             self._load_from_clone(pending)
             to_load = []

@@ -7,6 +7,8 @@ They find it by its *marker*, a first line that GitHub does not display:
 
 Comments of accounts other than the token's are ignored, even if they have the marker. Without pagination, `upsert`
 sends at most five read requests and one write request.
+
+`is_open`, `current_pull_request` and `commit_pull_requests` read the pull requests themselves.
 """
 
 from collections.abc import Sequence
@@ -188,7 +190,10 @@ class _Thread:
         return Upserted(CommentOutcome.UPDATED, comment.html_url)
 
     def create(self, body: str) -> Upserted:
-        """Create the comment. After an unknown outcome, retry once if it does not exist."""
+        """Create the comment, with at most two requests.
+
+        GitHub may have created it even if its response is unclear, so look for the comment before trying again.
+        """
         retried = False
         while True:
             try:

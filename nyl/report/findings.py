@@ -3,6 +3,9 @@
 The engine writes each diagnostic so that it is complete, and several often repeat each other. For example, ten units
 may warn about one missing variable. `worded_diagnostics` merges such warnings, replaces repeated text with a reference
 such as `see NYL-UNIT-MOVED`, and rewords each unit's reason, for example to "`main.tf` changed".
+
+The functions from `has_policy_result` on describe policies and checks, as in "Policy `cost` denied the plan". A unit
+with a `forecast` has only a provisional plan, which their text calls "the preview".
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -34,6 +37,7 @@ def worded_diagnostics(report: Report, diagnostics: Iterable[Diagnostic]) -> Ite
         unit = units.get((diagnostic.environment or "", diagnostic.unit or ""))
         message = diagnostic.message
         if unit is not None and isinstance(message, Sentence):
+            # A `Sentence` is a string that keeps the parts from which it was joined, so each can be replaced.
             parts = []
             for part in message.parts:
                 see_other_diagnostic = pointer_to(str(part), diagnostics)
@@ -70,14 +74,14 @@ def with_single_fixes(diagnostics: Sequence[Diagnostic]) -> list[Diagnostic]:
     shared_by_preview = {(each.environment, each.unit) for each in diagnostics if each.code is Code.PREVIEW_SHARED}
 
     def explained_by(diagnostic: Diagnostic) -> Code | None:
-        # The fix for a released unit is to delete its resources. But if a preview only shared them, their owner will
-        # tear them down.
+        # NYL-UNIT-RELEASED advises deleting the resources that a removed unit leaves behind. If a preview only shared
+        # them, their owner will tear them down, so refer to NYL-PREVIEW-SHARED instead.
         if diagnostic.code is Code.UNIT_RELEASED and (diagnostic.environment, diagnostic.unit) in shared_by_preview:
             return Code.PREVIEW_SHARED
         fixes = rename_fixes.get(diagnostic.environment)
         if not fixes or diagnostic.code is Code.UNIT_MOVED:
             return None
-        all_fixes_joined = Clauses(*fixes)
+        all_fixes_joined = Clauses(*fixes)  # the string "FIX; FIX"
         return Code.UNIT_MOVED if diagnostic.fix in (*fixes, all_fixes_joined) else None
 
     return [replace(each, fix=f"see {code.value}") if (code := explained_by(each)) else each for each in diagnostics]
@@ -122,7 +126,10 @@ def is_removed_environment(diagnostic: Diagnostic) -> bool:
 
 
 def has_policy_result(unit: UnitReport, result: str, *enforcements: str) -> bool:
-    """Return whether a policy with one of the enforcements had this result. A provisional plan does not count."""
+    """Return whether a policy had a result such as "fail", and one of the enforcements, such as "deny" or "warn".
+
+    Results for a provisional plan do not count.
+    """
     is_provisional = unit.forecast is not None
     matches = (policy.result == result and policy.enforcement in enforcements for policy in unit.policies)
     return not is_provisional and any(matches)

@@ -6,6 +6,17 @@ push, `explain_push_failure` looks for the cause in Git's output. The cause is u
 A fetch writes to a private *namespace*: `fetch("refs/heads/main")` writes `refs/nyl-fetched/<digest>/refs/heads/main`,
 where the digest identifies the URL and the patterns. A fetch with a depth also moves a shallow clone's *boundary*: the
 commits in `.git/shallow`, whose parents Git treats as absent.
+
+Refs are fetched by pattern, and the methods differ in how much history a shallow clone receives:
+
+* `fetch` takes all new commits, `fetch_depth` at least the last few, and `fetch_tips` only the last one.
+* `deepen` extends the history that the clone already has.
+
+Commits are fetched by ID:
+
+* `fetch_commits` tries once, and returns False after any failure.
+* `request_commits` retries, and tells a missing commit from a rejected request or a failed connection.
+* `request_graph` is like `request_commits`, but keeps only the commits' ancestry.
 """
 
 import hashlib
@@ -46,7 +57,7 @@ _STALE_LOCK_SECONDS = 2.0
 """The age at which a ref lock is considered abandoned. A running Git process releases it almost immediately."""
 
 _MAX_COMMIT_REFS = 100
-"""Larger fetches by ID create no refs, because every ref slows down later Git commands."""
+"""A fetch by ID creates a ref per commit. Above this number it creates none, because refs slow down Git commands."""
 
 FETCH_OPTIONS = ("--quiet", "--no-tags", "--no-write-fetch-head", "--no-recurse-submodules")
 _PORCELAIN_FLAGS = {
@@ -59,6 +70,7 @@ _PORCELAIN_FLAGS = {
 }
 """The meaning of the first character in a line of `git push --porcelain`."""
 _DEPTH_ERRORS = ("does not support shallow", "no matching remote head")
+"""Git's errors after which a fetch is repeated without `--depth`."""
 _ALIAS = "nyl-remote"
 """The remote that nyl passes to Git in place of a configured one such as `origin`. See `_alias_settings`."""
 _CONNECTION_SETTINGS = frozenset({"url", "pushurl", "proxy", "proxyauthmethod", "receivepack", "uploadpack", "vcs"})
@@ -90,7 +102,8 @@ class PushFailureCause(Struct, frozen=True):
 class Remote:
     """A remote, by configured name or URL. Commands have three attempts, and time out if they stall.
 
-    Failures raise NYL-REMOTE-UNAVAILABLE, except in `push`: a push without a response may have been accepted.
+    Failures raise NYL-REMOTE-UNAVAILABLE, unless a method returns them. `push` returns an unknown status if it gets no
+    response, because the remote may have accepted the push.
     """
 
     def __init__(self, repository: Repository, url_or_name: str, timeout: float = DEFAULT_TIMEOUT) -> None:
@@ -169,13 +182,14 @@ class Remote:
         return self._fetch_tips(tips, complete, 1)
 
     def _fetch_tips(self, tips: Sequence[str], complete: Sequence[str], depth: int) -> dict[str, str]:
+        """Like `fetch_tips`, but fetch the last `depth` commits of each ref in `tips`."""
         patterns = (*tips, *complete)
         with self._lock_namespace(patterns) as namespace:
             can_limit_depth = tips and not is_boundary_locked(self._repository)
             options = self._depth_options(depth) if can_limit_depth else ()
             old_boundary = boundary(self._repository)
             refs = self._fetch_into(namespace, patterns, options)
-            # The depth applies to the `complete` refs too. If a tip is new on the boundary, its history was cut off.
+            # The depth applies to the `complete` refs too. If one now points to the boundary, it lacks history.
             added_to_boundary = boundary(self._repository) - old_boundary
             truncated = added_to_boundary.intersection(matching(refs, complete).values())
             if truncated:
@@ -214,7 +228,7 @@ class Remote:
         return f"refs/remotes/{self._name}/{branch}" if self._name and branch != ref else None
 
     def fetch_object(self, oid: str) -> bool:
-        """Fetch a commit by ID and return whether that succeeded."""
+        """Call `fetch_commits` for a single commit."""
         return self.fetch_commits([oid])
 
     def fetch_commits(self, oids: Collection[str], depth: int | None = None) -> bool:
@@ -263,6 +277,7 @@ class Remote:
         return replace(self._network_command(command, "fetch from"), stdin="\n".join(refspecs).encode())
 
     def _request(self, repository: Repository, fetch: NetworkCommand) -> tuple[CommitFetch, GitResult]:
+        """Run a fetch by ID, and retry until Git's output shows an outcome, which a failed connection does not."""
         result = run_network_command(repository, fetch, lambda attempt: commit_fetch(attempt) is not None).result
         outcome = commit_fetch(result)
         if outcome is None:

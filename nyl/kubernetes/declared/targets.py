@@ -7,7 +7,8 @@ branch, from which Argo CD syncs them. This module answers three questions:
 * Do two targets deploy to the same real cluster, even through differently named Clusters? See `ClusterRoute`.
 * Do two targets publish to overlapping directories, such as `apps` and `apps/eu`? See `overlapping_targets`.
 
-A target with `is_template` is never published itself. Each preview publishes a copy, whose `copy_of` is its name.
+A target with `is_template` is never published itself. Each preview publishes a copy, whose `copy_of` names the
+original.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -2,6 +2,8 @@
 
 A chart is a directory such as `./charts/web`, or an archive such as `./charts/web-1.2.3.tgz`. Files that Git ignores
 are never read. Archives are packed and unpacked in memory, with size limits.
+
+A parameter `title` names the chart in error messages, as in "the chart ./charts/web-1.2.3.tgz".
 """
 
 import hashlib
@@ -91,7 +93,7 @@ def local_chart(reference: ChartReference, project: ExpansionProject) -> FoundCh
 
 
 def git_chart(git: GitFiles, reference: ChartReference, title: str) -> ChartContent:
-    """Load a chart from a Git tag or commit.
+    """Load the chart in the directory `reference.name` of the repository `reference.base`, at a tag or commit.
 
     Raises NYL-CHART-UNPINNED, NYL-CHART-MISSING, NYL-SOURCE-MISSING and NYL-REMOTE-UNAVAILABLE.
     """
@@ -106,7 +108,7 @@ def git_chart(git: GitFiles, reference: ChartReference, title: str) -> ChartCont
 
 
 def unpack_chart(data: bytes, title: str) -> ChartContent:
-    """Unpack a chart archive. Raises NYL-CHART-MISSING if it is invalid."""
+    """Like `unpacked`, but also require Chart.yaml, and raise NYL-CHART-MISSING instead of ValueError."""
     try:
         content = unpacked(data)
         if CHART_FILE not in content.files:

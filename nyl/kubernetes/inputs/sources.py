@@ -200,7 +200,7 @@ def publication_bindings(target: DeploymentTarget) -> Iterator[tuple[str, Mappin
 
 
 def read_state(target: DeploymentTarget) -> frozenset[str]:
-    """Return the paths of the state files that bindings only read, without a carry file.
+    """Return the paths of the read-only state files: those whose bindings have no carry file. Reads no file.
 
     If a user removes `carryFileFromWorktree` from a binding, nyl keeps the published file and stops owning it.
     """
@@ -208,7 +208,7 @@ def read_state(target: DeploymentTarget) -> frozenset[str]:
 
 
 def suspended_state(target: DeploymentTarget, disabled_groups: Collection[str]) -> frozenset[str]:
-    """Return the paths of the state files that disabled groups carry. nyl keeps these files, and still owns them."""
+    """Return the paths of the carried state files whose ApplicationGroup is disabled. nyl keeps and still owns them."""
     return frozenset(
         fields["path"]
         for key, fields in publication_bindings(target)

@@ -3,8 +3,13 @@
     value = parse_text(text, file, line)
     errors = value_problems(value, file, DocumentLines(text, line), resource_schema("Environment"))
 
-A unit has two schemas, because its spec is a Jinja template. `envelope_schema` checks everything except the spec when
-the file is read, and `spec_schema` checks the spec after rendering. `schema_of` combines them for `nyl schema`.
+A spec that is a Jinja template cannot be validated until it is rendered, so such a document has two partial schemas:
+
+                                    Without the spec    The rendered spec    The whole document
+    A unit                          envelope_schema     spec_schema          unit_schema
+    Another kind, such as Release   literal_schema      rendered_schema      resource_schema
+
+The module has three parts: parsing and validation, the schemas, and the lists of kinds with errors for unknown ones.
 """
 
 import json
@@ -56,6 +61,7 @@ _BUNDLE_FILES = {
 NOT_A_MAPPING = "the document must be a single YAML mapping"
 DURATION_FIX = "write a duration such as `90s`, `10m`, `1h30m` or `7d`"
 OPTIONAL_MAPPINGS = ("metadata.labels", "metadata.annotations", "spec.values", "spec.defaults.values")
+"""The fields that may be written without entries, such as a bare `labels:`, which YAML reads as null."""
 
 _VALIDATORS: dict[int, Any] = {}
 
@@ -87,7 +93,7 @@ def parse_text(text: str, file: str, line: int, text_fields: Collection[tuple[st
 
 
 def _drop_empty(resource: dict[str, Any]) -> None:
-    """Treat a resource's `values:`, `labels:` or `annotations:` without entries as omitted."""
+    """Remove those `OPTIONAL_MAPPINGS` of a resource that are null."""
     if "apiVersion" not in resource:
         return
     for path in OPTIONAL_MAPPINGS:
@@ -170,7 +176,7 @@ def resource_display_name(value: Mapping[str, Any]) -> str:
 
 
 def _validator(schema: Mapping[str, Any]) -> Any:
-    """Return a cached validator. Keying by `id` is safe because built-in schemas are never freed."""
+    """Return the schema's first validator again. Keying by `id` is safe because built-in schemas are never freed."""
     from nyl.core.schemas import Validator
 
     return _VALIDATORS.setdefault(id(schema), Validator(schema))
@@ -200,7 +206,7 @@ def resource_schema(kind: str) -> Mapping[str, Any]:
 
 @cache
 def literal_schema(kind: str) -> Mapping[str, Any]:
-    """Return a kind's schema without its templated `spec`."""
+    """Return the schema of a non-unit kind without its `spec`, which may be a template."""
     schema = resource_schema(kind)
     properties = {name: field for name, field in schema["properties"].items() if name != "spec"}
     return {**schema, "properties": properties}
@@ -208,7 +214,7 @@ def literal_schema(kind: str) -> Mapping[str, Any]:
 
 @cache
 def rendered_schema(kind: str) -> Mapping[str, Any]:
-    """Return the schema of a kind's rendered spec."""
+    """Return the schema of a non-unit kind's rendered spec."""
     schema = resource_schema(kind)
     return {**schema["properties"]["spec"], "$defs": schema["$defs"]}
 
@@ -322,7 +328,7 @@ def kubernetes_kinds() -> tuple[str, ...]:
 
 
 def static_kinds() -> tuple[str, ...]:
-    """Return the kinds of `k8s.gitops.nyl/v1` that cannot contain templates."""
+    """Return those `kubernetes_kinds` that cannot contain templates: all but ApplicationGroup and Release."""
     return tuple(_STATIC_FILES)
 
 
@@ -365,4 +371,4 @@ def _api_version_of(kind: object) -> str | None:
     return str(versions["const"] if "const" in versions else versions["enum"][0])
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # Keeps the names that earlier releases had in this module importable.

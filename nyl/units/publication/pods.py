@@ -179,7 +179,8 @@ class PodProblem(Struct, frozen=True):
     state: State = State.HEALTHY
     """DEGRADED for a crash loop, and PROGRESSING for a crash that may become one.
 
-    Other problems have HEALTHY, which means that they only explain the state that Argo CD reports.
+    HEALTHY, the lowest state, does not mean that the Pod works. Such a problem, as for an image that cannot be pulled,
+    only explains the state that Argo CD reports, and never makes it worse.
     """
 
 
@@ -209,7 +210,7 @@ def pod_problem(resource: Resource, workload: Workload, listing: NamespaceListin
         return blocker or _creation_problem(resource, workload, pods, listing.events)
     if is_service(resource) and not resource.requires_pruning:
         return max(problems, key=lambda problem: problem.state)
-    # Report the newest Pod's problem without a state. A task has its own limit for failures, such as `backoffLimit`,
+    # Report the newest Pod's problem as HEALTHY. A task has its own limit for failures, such as `backoffLimit`,
     # and a service that was removed from Git and is kept on purpose must not fail the rollout.
     return PodProblem(problems[0].text, problems[0].arguments)
 
