@@ -39,6 +39,7 @@ WITHHELD_VARIABLES = "NYL_WITHHELD_VARIABLES"
 
 _BASE = ("PATH", "HOME", "LANG", "USER", "LOGNAME")
 _DEFAULTS = {"PATH": "/usr/local/bin:/usr/bin:/bin", "LANG": "C.UTF-8"}
+_SHORTEST_CREDENTIAL = 8
 _BY_NAME_ONLY = ("GITHUB_TOKEN", "GH_TOKEN", "NYL_*")
 """Variables that no pattern matches. NYL_* includes the project's secrets and the Action's copy of the GitHub token."""
 
@@ -99,7 +100,7 @@ class Admitted:
         """Return a failure if credentials are missing."""
         if not self.missing:
             return None
-        return Failed(FailureCategory.CREDENTIALS, True, "; ".join(self.missing))
+        return Failed(FailureCategory.CREDENTIALS, retryable=True, message="; ".join(self.missing))
 
 
 def admit_unit(
@@ -165,17 +166,17 @@ def admit(
     ]
 
     values_by_key, problems = _read_secrets((*secrets.values(), *keys), provider)
-    secret_variables = {name: values_by_key[key] for name, key in secrets.items() if key in values_by_key}
+    variables_from_provider = {name: values_by_key[key] for name, key in secrets.items() if key in values_by_key}
     if not problems:
         problems = _secret_problems(secrets, keys, values_by_key, allow_empty, provider, is_editable=is_editable)
 
-    named_secrets = {f"secret {key}": value for key, value in values_by_key.items()}
-    named_secrets |= {f"variable {name}": value for name, value in passed.items() if _is_credential(name, value)}
+    to_mask = {f"secret {key}": value for key, value in values_by_key.items()}
+    to_mask |= {f"variable {name}": value for name, value in passed.items() if _is_credential(name, value)}
     return Admitted(
-        variables={**variables, **secret_variables},
+        variables={**variables, **variables_from_provider},
         secrets={key: values_by_key[key] for key in keys if key in values_by_key},
         missing=(*missing, *problems),
-        named_secrets=named_secrets,
+        named_secrets=to_mask,
         is_editable=is_editable,
     )
 
@@ -310,16 +311,16 @@ def _read_secrets(keys: Sequence[str], provider: SecretsProvider) -> tuple[Mappi
 
 
 def _secret_problems(
-    secrets: Mapping[str, str],
-    keys: Collection[str],
+    keys_by_variable: Mapping[str, str],
+    driver_keys: Collection[str],
     values: Mapping[str, str],
     allow_empty: Collection[str],
     provider: SecretsProvider,
     *,
     is_editable: bool,
 ) -> list[str]:
-    uses = [(key, f"secret {key} (for {name})") for name, key in secrets.items()]
-    uses += [(key, f"secret {key}") for key in dict.fromkeys(keys)]
+    uses = [(key, f"secret {key} (for {name})") for name, key in keys_by_variable.items()]
+    uses += [(key, f"secret {key}") for key in dict.fromkeys(driver_keys)]
     missing = [f"{use} does not exist: {how_to_set(provider, key)}" for key, use in uses if key not in values]
     for key, use in uses:
         if values.get(key) == "" and key not in allow_empty:
@@ -335,7 +336,7 @@ def _secret_problems(
 
 def _is_credential(name: str, value: str) -> bool:
     """Return whether a variable looks like a credential, as opposed to a path to one."""
-    return bool(CREDENTIAL_NAME.search(name)) and len(value) >= 8 and not value.startswith("/")
+    return bool(CREDENTIAL_NAME.search(name)) and len(value) >= _SHORTEST_CREDENTIAL and not value.startswith("/")
 
 
 def covers(globs: Sequence[str], entry: str) -> bool:

@@ -140,7 +140,8 @@ class Inputs:
     @property
     def needs_checkout(self) -> bool:
         """Whether anything is checked out for the unit."""
-        return not self.private or bool(self.sources or self.files or self.fingerprint)
+        checks_out_whole_commits = not self.private
+        return checks_out_whole_commits or bool(self.sources or self.files or self.fingerprint)
 
     @property
     def afterwards(self) -> "Inputs":

@@ -111,24 +111,24 @@ def _equivalent_kustomization(
     draft: Draft, source: DeclaredApplicationSource, checkout: Checkout, access: SourceAccess
 ) -> bytes:
     """Return a kustomization for the Release's directory that builds the same objects as Argo CD."""
-    directory = repository_path("", source.path)
-    new_file = draft.free_path(KUSTOMIZATION_FILES[0])
-    paths = (posixpath.join(directory, name) for name in KUSTOMIZATION_FILES)
-    file = next((path for path in paths if checkout.read(path) is not None), None)
-    if file is None:
-        raise NotConvertible(f"/{directory} has no kustomization.yaml.", "correct `spec.source.path`")
-    original = read_mapping(checkout.read(file) or b"", file)
+    source_directory = repository_path("", source.path)
+    release_file = draft.free_path(KUSTOMIZATION_FILES[0])
+    paths = (posixpath.join(source_directory, name) for name in KUSTOMIZATION_FILES)
+    source_file = next((path for path in paths if checkout.read(path) is not None), None)
+    if source_file is None:
+        raise NotConvertible(f"/{source_directory} has no kustomization.yaml.", "correct `spec.source.path`")
+    original = read_mapping(checkout.read(source_file) or b"", source_file)
     edited = _with_overrides(original, draft, source, checkout)
-    expected = access.build(directory, {file: write(edited).encode()})
-    new_directory = posixpath.dirname(new_file)
-    base = posixpath.relpath(f"/{directory}", f"/{new_directory}")
+    expected = access.build(source_directory, {source_file: write(edited).encode()})
+    release_directory = posixpath.dirname(release_file)
+    base = posixpath.relpath(f"/{source_directory}", f"/{release_directory}")
     overlay = _with_overrides({"resources": ["."]}, draft, source, checkout)  # `_relocated` turns "." into `base`.
     for candidate in (overlay, edited):
-        content = write(_relocated(candidate, "", base, directory, checkout)).encode()
+        content = write(_relocated(candidate, "", base, source_directory, checkout)).encode()
         with suppress(NylError):  # A candidate that does not build is not equivalent.
-            if access.build(new_directory, {new_file: content}) == expected:
+            if access.build(release_directory, {release_file: content}) == expected:
                 return content
-    fix = f"move the settings of `spec.source.kustomize` to {file}"
+    fix = f"move the settings of `spec.source.kustomize` to {source_file}"
     raise NotConvertible("Its Kustomize overrides give another result outside the source directory.", fix)
 
 

@@ -88,7 +88,7 @@ class SyncedFolders:
         # Keys are case-folded. If directories share a key, the reverse order keeps the alphabetically first one.
         self._folders = {fold_path(folder): folder for folder in sorted(folders, reverse=True)}
         self._folders[fold_path(_NYL_DIRECTORY)] = _NYL_DIRECTORY
-        self._by_ancestor = {
+        self._folder_below = {
             ancestor: folder for key, folder in self._folders.items() for ancestor in ancestor_directories(key)
         }
 
@@ -110,7 +110,7 @@ class SyncedFolders:
         for candidate in (*ancestor_directories(key), key):
             if candidate in self._folders:
                 return self._folders[candidate]
-        return self._by_ancestor.get(key)
+        return self._folder_below.get(key)
 
 
 def invalid_input_error(
@@ -184,7 +184,8 @@ def _is_own_publication(context: BindingContext, source: FromGit) -> bool:
     if publication.prefix and not lock.path.startswith(f"{publication.prefix}/"):
         return False
     publication_urls = spellings(publication.repository, context.own_url)
-    return not publication_urls.isdisjoint(spellings(lock.repository, context.own_url))
+    locked_urls = spellings(lock.repository, context.own_url)
+    return bool(publication_urls & locked_urls)
 
 
 def _own_publication_error(context: BindingContext, binding: Binding) -> NylError:

@@ -35,6 +35,7 @@ from nyl.kubernetes.publication.applications import (
 
 _NAMESPACE_DIRECTORY = "/namespace/"
 """The directory of the Namespace objects in an Application."""
+_DATA_KIND_PREFIXES = ("Persistent", "Stateful", "Namesp")
 _PREVIEW_MOVE_FIX = (
     "if the rollout fails, remove the preview and deploy it again; a preview ignores deletion policies, so check the "
     "other environments' plans for the steps that keep their data"
@@ -114,10 +115,7 @@ def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_oth
         if used_namespaces:
             # The other two branches may advise confirming the deletion. Here, that would delete the Namespace together
             # with the objects that other Applications have in it.
-            for namespace in used_namespaces:
-                is_reported_elsewhere = namespace.is_moved or namespace.is_automatic
-                if not is_reported_elsewhere:
-                    yield replace(namespace.error.diagnostic, severity=Severity.WARNING)
+            yield from _namespace_warnings(used_namespaces)
         elif successor is None:
             yield from deletion_warnings(old, application)
         else:
@@ -231,7 +229,8 @@ def _used_namespaces(
     new_objects = new.contents[successor] if successor else {}
     names_by_path = {}
     for name, path in old.contents[application].items():
-        if f"/{name}".startswith(_NAMESPACE_DIRECTORY) and name not in new_objects:
+        is_namespace = f"/{name}".startswith(_NAMESPACE_DIRECTORY)
+        if is_namespace and name not in new_objects:
             names_by_path[path] = name
     for path, namespace in old.manifests(names_by_path).items():
         if not is_lost(namespace, application, successor):
@@ -256,6 +255,13 @@ def _used_namespaces(
         name = names_by_path[path]
         is_moved = not users_in_other_targets and any(name in names for names in new.contents.values())
         yield _UsedNamespace(error, is_moved, is_automatic)
+
+
+def _namespace_warnings(namespaces: Iterable[_UsedNamespace]) -> Iterator[Diagnostic]:
+    for namespace in namespaces:
+        if namespace.is_moved or namespace.is_automatic:
+            continue
+        yield replace(namespace.error.diagnostic, severity=Severity.WARNING)
 
 
 def _missing_catalog_warnings(new: TreeFiles, application: TreeApplication) -> Iterator[Diagnostic]:
@@ -291,8 +297,8 @@ def _delete_hook_warnings(old: TreeFiles, new: TreeFiles, application: TreeAppli
     hooks = old.delete_hooks(application)
     if not hooks:
         return
-    # `owner` needs the path of a file, which does not have to exist.
-    if new.owner(f"{application.directory}/{PLACEHOLDER}"):
+    any_path_in_directory = f"{application.directory}/{PLACEHOLDER}"
+    if new.owner(any_path_in_directory):
         return  # Another Application now syncs the directory.
     if application.cascades:
         yield _warning(
@@ -358,23 +364,25 @@ def _pruning_warnings(
         )
 
 
-def _move_warning(old: TreeApplication, new: str, objects: list[ObjectIdentity], *, remains: bool) -> Diagnostic:
+def _move_warning(
+    old_owner: TreeApplication, new_owner: str, objects: list[ObjectIdentity], *, remains: bool
+) -> Diagnostic:
     if remains:
-        risk = f"syncs {old.name} with pruning"
+        risk = f"syncs {old_owner.name} with pruning"
         protection = f"the annotation `{ANNOTATION}: Prune=false` on these objects"
         if any(identity.kind == "Namespace" for identity in objects):
             protection += " (for a generated Namespace, the group's `spec.namespace.policy: Retain`)"
     else:
-        risk = f"deletes {old.name}"
-        protection = f"`applicationDeletionPolicy: Orphan` in the ApplicationGroup of {old.name}"
+        risk = f"deletes {old_owner.name}"
+        protection = f"`applicationDeletionPolicy: Orphan` in the ApplicationGroup of {old_owner.name}"
     # Long lists are truncated, so the objects that contain data come first.
-    objects = sorted(objects, key=lambda identity: not identity.kind.startswith(("Persistent", "Stateful", "Namesp")))
+    objects = sorted(objects, key=lambda identity: not identity.kind.startswith(_DATA_KIND_PREFIXES))
     return _warning(
         Code.OBJECT_MOVED,
-        f"Application {new} takes over {counted(len(objects), 'object')} from Application {old}: "
+        f"Application {new_owner} takes over {counted(len(objects), 'object')} from Application {old_owner}: "
         f"{enumerated(objects)}. Argo CD may delete them and their data when it {risk}.",
-        f"keep the objects in {old.name}, or move them in two steps: publish only {protection}, wait until Argo CD "
-        "has synced that change, then publish the move",
+        f"keep the objects in {old_owner.name}, or move them in two steps: publish only {protection}, wait until "
+        "Argo CD has synced that change, then publish the move",
     )
 
 

@@ -27,7 +27,7 @@ def compared_with_base(report: Report) -> Report:
     sections = []
     for section in report.environments:
         names = _names_in(section.environment, unchanged)
-        units = tuple(_compared(unit, names, adds_nyl=report.introduces_plans) for unit in section.units)
+        units = tuple(_compared(unit, names, introduces_plans=report.introduces_plans) for unit in section.units)
         sections.append(replace(section, units=units))
     return replace(report, environments=tuple(sections))
 
@@ -40,11 +40,11 @@ def next_step_block(report: Report) -> Block | None:
     if not report.introduces_plans:
         return None
     units = [unit for section in report.environments for unit in section.units]
-    is_complete = all(section.source for section in report.environments)
+    all_have_source_commit = all(section.source for section in report.environments)
     sentences = [_ONLY_PLANS]
     if any(unit.verdict is not Action.NONE for unit in units):
         sentences.append("Check that the plan does not create resources that already exist.")
-    elif units and is_complete:
+    elif units and all_have_source_commit:
         sentences.append("Every plan is empty, so a deployment would change nothing either.")
     return Block.title(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
 
@@ -55,7 +55,7 @@ def _unchanged_units(report: Report) -> set[UnitAddress]:
     for section in report.environments:
         names = _names_in(section.environment, unchanged)
         for unit in section.units:
-            if _is_unchanged(unit, names, adds_nyl=report.introduces_plans):
+            if _is_unchanged(unit, names, introduces_plans=report.introduces_plans):
                 unchanged.add(UnitAddress(unit.unit, section.environment))
                 names.add(unit.unit)
     return unchanged
@@ -66,16 +66,16 @@ def _names_in(environment: str, addresses: Collection[UnitAddress]) -> set[str]:
     return {str(address.seen_from(environment)) for address in addresses}
 
 
-def _is_unchanged(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -> bool:
-    was_examined = unit.plan_error is None and (unit.verdict is not Action.BLOCKED or unit.may_run)
-    passes_policies = all(each.result == "pass" for each in unit.policies)
-    if _has_changes(unit) or not (was_examined and passes_policies):
+def _is_unchanged(unit: UnitReport, unchanged: Collection[str], *, introduces_plans: bool) -> bool:
+    stays_blocked = unit.verdict is Action.BLOCKED and not unit.may_run
+    has_policy_problem = any(each.result != "pass" for each in unit.policies)
+    if _has_changes(unit) or unit.plan_error is not None or stays_blocked or has_policy_problem:
         return False
     if unit.on_base:
         return True
     # Showing the unit as unchanged would hide the tool's warnings. The pull request may have caused them, unless it
     # only adds nyl.
-    if unit.tool_warnings and not adds_nyl:
+    if unit.tool_warnings and not introduces_plans:
         return False
     if unit.resources is None:  # without a list of resource actions, the plan is not known to be empty
         return False
@@ -96,11 +96,11 @@ def _has_final_plan(unit: UnitReport, unchanged: Collection[str]) -> bool:
     return all(producer in unchanged for producer in unit.wait.producers)
 
 
-def _compared(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -> UnitReport:
+def _compared(unit: UnitReport, unchanged: Collection[str], *, introduces_plans: bool) -> UnitReport:
     """Return the unit as the comment shows it: unchanged, to execute with a new reason, or still waiting."""
     if unit.unit in unchanged:
         return UnitReport(unit.unit, unit.kind, Action.NONE)
-    reason = _reason(unit, adds_nyl=adds_nyl)
+    reason = _reason(unit, introduces_plans=introduces_plans)
     if unit.verdict is Action.EXECUTE:
         return replace(unit, reason=reason)
     if unit.wait is None or unit.forecast is None:
@@ -113,11 +113,12 @@ def _compared(unit: UnitReport, unchanged: Collection[str], *, adds_nyl: bool) -
     return replace(unblocked, verdict=Action.EXECUTE, reason=reason)
 
 
-def _reason(unit: UnitReport, *, adds_nyl: bool) -> str:
+def _reason(unit: UnitReport, *, introduces_plans: bool) -> str:
     # The pull request that adds nyl adds every unit, but usually changes none of their files.
-    is_unaffected = unit.on_base or adds_nyl
+    is_unaffected = unit.on_base or introduces_plans
     if is_unaffected and unit.plan_error is not None:
         return "its changes are unknown"
-    if unit.on_base or (adds_nyl and _has_changes(unit)):
+    has_existing_changes = unit.on_base or (introduces_plans and _has_changes(unit))
+    if has_existing_changes:
         return "its plan is not empty"
     return "changed by this pull request"

@@ -340,10 +340,10 @@ def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Pat
     """Return the options of `buildah build` for one platform."""
     spec = job.spec
     staged = job.staged
-    cached = bool(spec.cache_from or spec.cache_to)
+    has_registry_cache = bool(spec.cache_from or spec.cache_to)
     return [
-        *(("--layers",) if cached else ()),
-        *(("--no-cache",) if job.is_forced or not cached else ()),
+        *(("--layers",) if has_registry_cache else ()),
+        *(("--no-cache",) if job.is_forced or not has_registry_cache else ()),
         *("--force-rm", "--identity-label=false", "--timestamp", str(job.epoch)),
         *("--ignorefile", f"{staged.dockerfile}.dockerignore", "--file", str(staged.dockerfile)),
         *("--iidfile", str(image_id_file)),
@@ -584,11 +584,11 @@ def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, start
 
     Pass `started=True` if the registry may already have changed when the command fails.
     """
-    reason = interruption_reason(what, result, unit.timeout)
-    if reason is not None:
+    why_unfinished = interruption_reason(what, result, unit.timeout)
+    if why_unfinished is not None:
         if result.start_error is not None:
-            return Failed(FailureCategory.START, retryable=True, message=reason, started=False)
-        return Uncertain(reason + timeout_advice(result))
+            return Failed(FailureCategory.START, retryable=True, message=why_unfinished, started=False)
+        return Uncertain(why_unfinished + timeout_advice(result))
     if result.exit_code != 0:
         detail = f": {result.last_line}" if result.last_line else ""
         message = f"{what} exited with code {result.exit_code}{detail}"

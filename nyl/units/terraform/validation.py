@@ -71,10 +71,11 @@ def module_error(
 
     `awaits_producer` means that a unit on which this one depends has not run yet.
     """
-    how = Preparation(Purpose.VALIDATE, before_init=mask_variables)
+    preparation = Preparation(Purpose.VALIDATE, before_init=mask_variables)
     # A producer or a Terragrunt hook may still build a missing file before `plan`.
     may_lack_files = awaits_producer or bool(unit.spec.get("terragrunt"))
-    with suppress(TerraformError, OSError, ValueError, KeyError), open_workdir(program, unit, context, how) as workdir:
+    cannot_validate = (TerraformError, OSError, ValueError, KeyError)
+    with suppress(*cannot_validate), open_workdir(program, unit, context, preparation) as workdir:
         if awaits_producer and workdir.terragrunt and workdir.terragrunt.may_have_plan_hook:
             return _init_error(workdir)  # The hook may write part of the module, and runs only after `init`.
         return _init_error(workdir) or _validation_error(workdir, may_lack_files=may_lack_files)

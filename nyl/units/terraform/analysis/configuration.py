@@ -283,7 +283,9 @@ def _is_override(path: str) -> bool:
 
 def _merge_files(directory: str, paths: list[str], files: Mapping[str, HclBlock]) -> Module:
     blocks: list[HclBlock] = []
-    for path in filter(files.__contains__, paths):
+    for path in paths:
+        if path not in files:
+            continue
         for block in files[path].blocks:
             if _is_override(path):
                 _override(blocks, block)
@@ -307,7 +309,8 @@ def _override(blocks: list[HclBlock], override: HclBlock) -> None:
 
 
 def _identity(block: HclBlock) -> object:
-    return block.type, block.labels, block.attributes.get("alias") if block.type == "provider" else None
+    alias = block.attributes.get("alias") if block.type == "provider" else None
+    return block.type, block.labels, alias
 
 
 def _parse(format: Format, content: bytes) -> Sequence[Any]:
