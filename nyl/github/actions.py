@@ -27,7 +27,7 @@ _MAX_ANNOTATION_LENGTH = 4000
 _FAILURES = (Exit.FAILED, Exit.UNCERTAIN)
 SUMMARY_LIMIT = 1024 * 1024
 """The limit per step in bytes. GitHub discards a larger summary entirely."""
-_MEMORY = 1 << 20
+_MAX_BUFFER_BYTES = 1 << 20
 """The size in bytes above which a unit's buffer moves to a file."""
 
 
@@ -262,7 +262,7 @@ def _summary_text(markdown: str, room: int) -> bytes:
 class _Spool:
     def __init__(self) -> None:
         self._file: IO[str] = tempfile.SpooledTemporaryFile(  # noqa: SIM115 -- closed when it is read
-            _MEMORY, "w+", encoding="utf-8", newline="\n"
+            _MAX_BUFFER_BYTES, "w+", encoding="utf-8", newline="\n"
         )
 
     def add(self, lines: Iterable[str]) -> None:

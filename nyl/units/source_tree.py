@@ -20,7 +20,7 @@ from typing import Any, TypeVar, cast
 
 from nyl.core.cache import Cache, CacheTable
 from nyl.core.canonical import digest
-from nyl.git.attributes import FilteredFiles
+from nyl.git.attributes import FilteredFiles, UnavailableFile
 from nyl.git.trees import TreeListing
 
 _T = TypeVar("_T")
@@ -157,14 +157,14 @@ class SourceTree:
         Results pass through JSON and must not be modified. Change `namespace` whenever the parser's output changes.
         """
         blobs = {path: oid for path in paths if (oid := self._blob_id(path)) is not None}
-        filtered = self._parsed_filtered
+        by_path = self._parsed_filtered
         for path in blobs:
             content = self._filtered_content(path)
-            if content is not None and (namespace, path) not in filtered:
-                filtered[namespace, path] = json.loads(json.dumps(parser(content)))
-        unfiltered = {path: oid for path, oid in blobs.items() if (namespace, path) not in filtered}
+            if content is not None and (namespace, path) not in by_path:
+                by_path[namespace, path] = json.loads(json.dumps(parser(content)))
+        unfiltered = {path: oid for path, oid in blobs.items() if (namespace, path) not in by_path}
         by_oid = self._parse_blobs(namespace, unfiltered.values(), parser)
-        return {path: by_oid[oid] if path in unfiltered else filtered[namespace, path] for path, oid in blobs.items()}
+        return {path: by_oid[oid] if path in unfiltered else by_path[namespace, path] for path, oid in blobs.items()}
 
     def remember(self, key: Hashable, compute: Callable[["SourceTree"], _T]) -> _T:
         """Return `compute(self)`, kept in memory by `key`. All callers share the result."""
@@ -206,9 +206,9 @@ class SourceTree:
             return None
         _filtered_reads.set(_filtered_reads.get() + 1)
         content = self.filtered.read(self.resolve(path).path or "")
-        if isinstance(content, bytes):
-            return content
-        return None if content.uses_stored_content else b""
+        if isinstance(content, UnavailableFile):
+            return None if content.uses_stored_content else b""
+        return content
 
     def _parse_blobs(self, namespace: str, oids: Iterable[str], parser: Callable[[bytes], Any]) -> Mapping[str, Any]:
         parsed = self._parsed.setdefault(namespace, {})

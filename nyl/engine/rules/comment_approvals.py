@@ -95,7 +95,8 @@ class Destruction(Struct, frozen=True):
         # With the same inputs, the values are not compared. Those of a provisional plan, for example, were assumed.
         if comment.inputs in self.inputs:
             return shown
-        with_same_values = {address for address, _ in comment.targets.items() & self.targets.items()}
+        equal_digests = comment.targets.items() & self.targets.items()
+        with_same_values = {address for address, _ in equal_digests}
 
         def matches(change: ResourceChange) -> bool:
             return change.action is not ResourceAction.REPLACE or change.address in with_same_values
@@ -223,13 +224,13 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
 
 def _without_runs_awaiting_retry(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[UnitRun]:
     """Drop the latest runs that failed and were not rolled back, because their retry still needs the comments."""
-    later_run_behind = 0
+    later_run_position = 0
     for index, run in enumerate(runs):
-        commits_behind = _count_newer_commits(commits, run)
-        was_rolled_back = later_run_behind > commits_behind  # the run after this one deployed an older commit
+        position = _count_newer_commits(commits, run)
+        was_rolled_back = later_run_position > position  # the run after this one deployed an older commit
         if was_rolled_back or not run.may_be_retried:
             return runs[index:]
-        later_run_behind = commits_behind
+        later_run_position = position
     return ()
 
 
@@ -292,7 +293,8 @@ def _reviewed_changes(
     if reviewed != displayed:
         objections.append(Objection.OTHER_VALUES)
     harmless = planned.without_data_loss(reviewed)
-    if comment.is_unattended and harmless != reviewed:
+    can_lose_data = harmless != reviewed
+    if comment.is_unattended and can_lose_data:
         objections.append(Objection.UNATTENDED)
         reviewed = harmless
     if overwriters and reviewed != _NOTHING:

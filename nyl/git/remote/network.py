@@ -98,22 +98,21 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
     # and commands that start after it.
     is_cancellable = step.command[0] != "push" and not gateway.is_cancelled()
 
-    def is_cancelled() -> bool:
+    def is_cancelled_slow_fetch() -> bool:
         return is_cancellable and gateway.is_cancelled() and time.monotonic() - began > _CANCEL_SECONDS
 
     def is_overdue() -> bool:
         if gateway.deadline is not None:
             return time.monotonic() > gateway.deadline
-        if time.monotonic() - began <= step.timeout:
-            return False
-        return gateway.is_cancelled() or not step.go_on()
+        exceeds_timeout = time.monotonic() - began > step.timeout
+        return exceeds_timeout and (gateway.is_cancelled() or not step.go_on())
 
     with _trace_directory(repository) as directory:
         # Git writes traces to the directory, in which the detector looks for progress.
         detector = StallDetector(Path(directory), step.timeout)
 
         def must_stop(stderr: bytes) -> bool:
-            return is_cancelled() or is_overdue() or detector.is_stalled(stderr)
+            return is_cancelled_slow_fetch() or is_overdue() or detector.is_stalled(stderr)
 
         result = gateway.run(
             repository.command(*step.command),
@@ -128,7 +127,7 @@ def run_network_command_once(repository: Repository, step: NetworkCommand) -> Gi
     # the error of a local command can quote the password of a Git filter.
     if result.code != 0 and result.stderr:
         trace_error(f"git {step.command[0]} failed: {result.stderr}")
-    if result.code == TIMED_OUT and is_cancelled():  # The gateway reports every stop by `watch` as a timeout.
+    if result.code == TIMED_OUT and is_cancelled_slow_fetch():  # Every stop by `watch` is reported as a timeout.
         return replace(result, code=CANCELLED)
     if result.code != 0 and TOO_SLOW in result.stderr:  # curl's low-speed limit stopped the transfer.
         return replace(result, code=TIMED_OUT)

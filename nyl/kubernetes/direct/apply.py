@@ -348,12 +348,11 @@ def _declared_scopes(manifests: Iterable[Manifest]) -> dict[KindName, KindScope]
 
 def _with_namespace(obj: DirectObject, manifest: Manifest, default: str) -> ClusterObject:
     """Put an object without a namespace in `default`. For a cluster-scoped kind, pass '' to clear the namespace."""
-    namespace = default
-    if default and obj.identity.namespace:
-        namespace = obj.identity.namespace
+    is_namespaced = bool(default)
+    namespace = (obj.identity.namespace or default) if is_namespaced else ""
     identity = dataclasses.replace(obj.identity, namespace=namespace)
     content = obj.content
-    if default and not obj.identity.namespace:
+    if is_namespaced and not obj.identity.namespace:
         metadata = {**manifest.value["metadata"], "namespace": default}
         manifest = replace(manifest, value={**manifest.value, "metadata": metadata})
         content = manifest_bytes(manifest)

@@ -38,6 +38,7 @@ _SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
 """Text that needs no escaping in any scalar, such as `ghcr.io/shop:v1`."""
 _FRAGILE = re.compile(r"(?<!\S)#|[\\\n]|''")
 """A comment sign, backslash, newline or doubled quote, which YAML may alter without an error."""
+_PYTHON_NOTATION = re.compile("['A-Z]")
 _YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
 _TEXT_FILTERS = frozenset({"join", "format", "replace", "string", "lower", "trim"})
 _CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock)
@@ -80,13 +81,13 @@ class Printer:
         """The values, by placeholder number."""
         self._environment = environment
         self._rules = rules
-        self._converted: deque[tuple[str, Any]] = deque(maxlen=16)
+        self._recent_parts: deque[tuple[str, Any]] = deque(maxlen=16)
         """The latest candidates for `Printed.parts`, each as the text to search for and the value."""
         environment.filters |= {_PRINT: self._print, _CAPTURE: self._capture, _CONVERT: self._convert}
 
     def start(self) -> None:
         """Forget the conversions of the previous template."""
-        self._converted.clear()
+        self._recent_parts.clear()
 
     def instrument(self, tree: nodes.Template) -> None:
         """Rewrite a parsed template in place, so that its output and string conversions pass through this printer."""
@@ -124,7 +125,7 @@ class Printer:
         if origin is TextOrigin.DATA and is_from_template:
             origin = TextOrigin.COMPUTED
         is_data = origin is TextOrigin.DATA
-        parts = () if is_data else tuple(part for written, part in self._converted if written in text)
+        parts = () if is_data else self._parts_in(text)
         if origin is TextOrigin.YAML:
             return self._print_yaml(Printed(value, text, origin, parts), literals)
         needs_escaping = bool(text) and not _SAFE.fullmatch(text)
@@ -132,11 +133,15 @@ class Printer:
             return self._placeholder(Printed(value, text, origin, parts))
         return text
 
+    def _parts_in(self, text: str) -> tuple[Any, ...]:
+        return tuple(value for written, value in self._recent_parts if written in text)
+
     def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
         """Print text that the template has escaped. It gets a placeholder only if `Insertion` has to check it."""
         text = printed.text
         adds_backslash = any("\\" in str(literal) for literal in literals)
-        if not (printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text):
+        needs_check = printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text
+        if not needs_check:
             return text
         # The indentation stays in the draft, where it determines which scalar the placeholder belongs to.
         content = text.lstrip(" ")
@@ -157,7 +162,7 @@ class Printer:
         is_data = origin == TextOrigin.DATA and value not in literals
         if isinstance(value, str) and is_data and _FRAGILE.search(value):
             first_line = value.strip().partition("\n")[0]
-            self._converted.append((first_line, value))
+            self._recent_parts.append((first_line, value))
         return value
 
     @pass_context
@@ -168,7 +173,7 @@ class Printer:
             self._environment.check_printable(value)
             for part in (*value, value) if isinstance(value, list | tuple) else (value,):
                 if part is None or isinstance(part, bool | list | dict):
-                    self._converted.append((str(part), part))
+                    self._recent_parts.append((str(part), part))
         return value
 
 
@@ -317,7 +322,8 @@ class Insertion:
         """Quote a string such as `1.10`, or warn about one such as `true`, which YAML would read as another type."""
         # Kubernetes manifests are not parsed with the strict rules. There, `0644` is an ordinary number.
         is_strict = isinstance(self._rules, StrictRules)
-        if text == "<<" or (is_strict and loses_spelling(text)):
+        is_merge_key = text == "<<"
+        if is_merge_key or (is_strict and loses_spelling(text)):
             return flow_text(text)
         is_string_key = span.is_key and is_strict  # the strict rules read every key as a string
         if changes_type(text, self._rules) and not is_string_key:
@@ -346,7 +352,7 @@ class Insertion:
             null = "native" if native_fix else "tojson"
             fix = f"set the value, or use `| default('', true)` for an empty string or `| {null}` for `null`"
             self.problems.append(ValueProblem(line, "null is inserted into a string", fix, is_error=True))
-        elif re.search("['A-Z]", str(part)):  # a collection without strings, True, False or None is valid JSON
+        elif _PYTHON_NOTATION.search(str(part)):
             reason = f"a {'mapping' if isinstance(part, dict) else 'list'} is inserted into a string"
             is_valid = may_be_yaml and _prints_as_yaml(part)
             fix = f"{native_fix or 'use `| tojson` or `| join`'}; {self._raw_hint}"

@@ -43,9 +43,9 @@ CACHE = ".terragrunt-cache"
 CALL = "call.json"
 OUTPUTS = "outputs-"
 _DEPENDENCY_INIT = ["init", "-get=false"]
-_PLAN = "plan.json"
+_PLAN_RECORD = "plan.json"
 """The record of the last `plan`, which an apply is checked against."""
-_INPUTS = ("TF_VAR_", "TF_WORKSPACE")
+_INPUT_PREFIXES = ("TF_VAR_", "TF_WORKSPACE")
 """The prefixes of the environment variables that must be the same for a plan and its apply."""
 _VAR_FILES = ("terraform.tfvars", "terraform.tfvars.json", "*.auto.tfvars", "*.auto.tfvars.json")
 _TAKES_VALUE = re.compile(
@@ -92,9 +92,9 @@ def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
     command = settings["command"]
     call = _describe(arguments, settings["root"])
     if command == "plan":
-        file.with_name(_PLAN).write_text(json.dumps(call), "utf-8")
+        file.with_name(_PLAN_RECORD).write_text(json.dumps(call), "utf-8")
     elif "saved_plan" in settings:
-        call = for_saved_plan(call, json.loads(file.with_name(_PLAN).read_bytes()), **settings["saved_plan"])
+        call = for_saved_plan(call, json.loads(file.with_name(_PLAN_RECORD).read_bytes()), **settings["saved_plan"])
     file.write_text(json.dumps(call), "utf-8")
     if call["unplanned"]:
         return 1
@@ -154,46 +154,52 @@ def for_saved_plan(
     The result's `unplanned` lists the settings that differ, which stop the apply. The variables in `shared` may differ,
     because one expression sets them for both commands. `options` are the options to compare, such as `target`.
     """
-    inputs = _inputs(call)
-    planned = _inputs(plan)
+    apply_inputs = _inputs(call)
+    plan_inputs = _inputs(plan)
     # For a saved plan, Terragrunt removes the `-var` of `-var a=1` but leaves `a=1`, which must be removed too.
     *words, plan_file = call["arguments"]
     kept = [word for before, word in pairwise(["", *words]) if word.startswith("-") or _TAKES_VALUE.fullmatch(before)]
-    unplanned = [name for name in sorted({*inputs, *planned} - {*shared}) if inputs.get(name) != planned.get(name)]
+
+    compared_names = sorted({*apply_inputs, *plan_inputs} - {*shared})
+    unplanned = [name for name in compared_names if apply_inputs.get(name) != plan_inputs.get(name)]
     unplanned += [name for name, digest in sorted(call["files"].items()) if digest != plan["files"].get(name)]
-    if any(word not in (*kept, *plan["arguments"]) for word in words):
+    stray_values = [word for word in words if word not in kept]
+    if any(value not in plan["arguments"] for value in stray_values):
         unplanned.append("a `-var` or `-var-file` option")
     for name in options:
         if _option_values(call, "apply", name) - _option_values(plan, "plan", name):
             unplanned.append(f"`-{name}` in TF_CLI_ARGS")
-    variables = {name: value for name, value in call["variables"].items() if name not in inputs} | planned
+
+    other_variables = {name: value for name, value in call["variables"].items() if name not in apply_inputs}
     # A teardown is never stopped: its deployed configuration cannot be edited, and its plan has the deployed variables.
     return {
         **call,
         "arguments": [*kept, plan_file],
-        "variables": variables,
+        "variables": other_variables | plan_inputs,
         "unplanned": [] if is_teardown else unplanned,
     }
 
 
 def _inputs(call: Mapping[str, Any]) -> dict[str, str]:
-    return {name: value for name, value in call["variables"].items() if name.startswith(_INPUTS)}
+    return {name: value for name, value in call["variables"].items() if name.startswith(_INPUT_PREFIXES)}
 
 
 def _option_values(call: Mapping[str, Any], command: str, option: str) -> set[str]:
     """Return an option's values in TF_CLI_ARGS and a plan's arguments: `a` for `-target=a`, and "" for a switch."""
     added = (call["variables"].get(name, "") for name in ("TF_CLI_ARGS", f"TF_CLI_ARGS_{command}"))
     words = " ".join([*added, *(call["arguments"] if command == "plan" else ())])
-    return set(re.findall(rf"(?:^| )--?{option}(?:[= ]+([^- ]\S*)|(?= |$))", re.sub("[\"']", "", words)))
+    unquoted = re.sub("[\"']", "", words)
+    return set(re.findall(rf"(?:^| )--?{option}(?:[= ]+([^- ]\S*)|(?= |$))", unquoted))
 
 
 def _read_dependency(settings: dict[str, Any], arguments: list[str]) -> int:
     """Read each dependency's outputs once, so that `init`, `plan` and `apply` use the same values."""
     directory = Path.cwd()
-    unit = str(directory).rpartition(f"/{CACHE}/")[0] or str(directory)
+    unit_directory = str(directory).rpartition(f"/{CACHE}/")[0] or str(directory)
     # A directory directly in the cache is temporary, so the unit identifies the dependency. A deeper directory is the
     # key itself: it may be in a `download_dir` that several units share, so `unit` could be the same for all of them.
-    key = sha256(os.fsencode(unit if directory.parent.name == CACHE else directory)).hexdigest()
+    is_temporary = directory.parent.name == CACHE
+    key = sha256(os.fsencode(unit_directory if is_temporary else directory)).hexdigest()
     file = Path(settings["records"], OUTPUTS + key)
     if arguments[:2] == _DEPENDENCY_INIT:
         return 0 if file.exists() else _exec([settings["tool"], *arguments])
@@ -202,7 +208,7 @@ def _read_dependency(settings: dict[str, Any], arguments: list[str]) -> int:
         if result.returncode != 0:
             return result.returncode
         draft = file.with_name(f"draft-{os.getpid()}")
-        draft.write_bytes(os.fsencode(unit) + b"\0" + result.stdout)
+        draft.write_bytes(os.fsencode(unit_directory) + b"\0" + result.stdout)
         draft.replace(file)
     sys.stdout.buffer.write(file.read_bytes().partition(b"\0")[2])
     return 0
