@@ -229,7 +229,11 @@ def state_branch_problems(
 def _push_problems(
     repository: RepositoryFacts, pattern: str, rules: Sequence[BranchRule], exempt: Mapping[int, bool | Unread]
 ) -> Iterator[Diagnostic]:
-    """Yield a problem for each ruleset or classic protection that can reject a job's push."""
+    """Yield a problem for each ruleset or classic protection that can reject a job's push.
+
+    A rule's `ruleset` is an ID, or None for classic protection. Its `owner`, such as `organization acme`, is set if the
+    ruleset is defined outside the repository.
+    """
     for ruleset, owner in dict.fromkeys((rule.ruleset, rule.owner) for rule in rules):
         types = {rule.type for rule in rules if rule.ruleset == ruleset}
         reasons = [words for name, words in BLOCKING_RULES.items() if name in types]

@@ -11,6 +11,8 @@ A tool inherits only a few variables, such as PATH, from the *runner* on which n
 1. `check_admission` checks these requests against the allow list in the Environment's `spec.admission`.
 2. `admit_unit` collects the values before the unit starts, and lists those that are missing.
 
+A driver can also read secrets itself, without a variable. Parameters named `keys` list those, from `secret_keys`.
+
 On GitHub, jobs that only plan or verify may lack secrets that deployments receive. `missing_credentials`,
 `withheld_secrets` and `explain_withheld` account for these *withheld* variables.
 """
@@ -121,6 +123,7 @@ def admit_unit(
     env = spec.get("env", {})
     allow_empty = env.get("allowEmptySecrets", ())
     if recorded is not None and recorded.allows_empty_secrets:
+        # nyl 0.1.0 or earlier recorded the unit, when an empty secret did not need `env.allowEmptySecrets`.
         allow_empty = (*env.get("secrets", {}).values(), *keys)
     return admit(
         env.get("passthrough", ()),
@@ -148,6 +151,8 @@ def admit(
     is_editable: bool = True,
 ) -> Admitted:
     """Like `admit_unit`, with the fields of `spec.env` as arguments. `assigned` is `env.values`.
+
+    `secrets` is `env.secrets`, which maps each variable's name to the key of its secret.
 
     An assigned value overrides the runner's variable, and None unsets it. An empty secret is missing unless its key is
     in `allow_empty`, because CI systems pass an undefined secret as an empty string.

@@ -145,13 +145,13 @@ class Inputs:
 
     @property
     def afterwards(self) -> "Inputs":
-        """The inputs of verification, inspection and teardown."""
+        """The inputs of the operations that follow an execution: verification, inspection and teardown."""
         if self.execution_only:
             return replace(self, sources=(), files=())
         files = []
         for selection in self.files:
-            # If the whole source commit is checked out, `discover` cannot add a file, and could only block a teardown
-            # by failing.
+            # Without `private`, the whole source commit is checked out. `discover` then cannot add a file from it, and
+            # could only block a teardown by failing.
             needs_discovery = self.private or selection.source
             files.append(selection if needs_discovery else replace(selection, discover=None))
         return replace(self, files=tuple(files))

@@ -59,6 +59,8 @@ _FORBIDDEN_IN_BLOCK = re.compile(
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
 _UNLIMITED_WIDTH = 1 << 30
 _MAX_CACHED_LENGTH = 4096
+# An event's first arguments are its anchor, its tag, and whether the tag may be omitted. For a scalar, the third is a
+# pair: one flag for the plain style, and one for the other styles.
 _BLOCK_MAPPING = MappingStartEvent(None, None, True, flow_style=False)
 _FLOW_MAPPING = MappingStartEvent(None, None, True, flow_style=True)
 _MAPPING_END = MappingEndEvent()
@@ -105,7 +107,6 @@ def _emit(emit: Any, value: Any, literal_blocks: bool, depth: int = 0) -> None:
             _emit(emit, item, literal_blocks, depth + 1)
         emit(SequenceEndEvent())
     else:
-        # The arguments are the anchor, the tag, and whether the tag may be omitted for a (plain, quoted) scalar.
         emit(ScalarEvent(None, None, (True, False), _non_string_text(value)))
 
 

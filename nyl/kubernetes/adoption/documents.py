@@ -96,7 +96,10 @@ def group_spec(settings: Mapping[str, Any], drafts: Sequence[Draft]) -> dict[str
 
 
 def group_text(group: Mapping[str, Any], drafts: Sequence[Draft]) -> str:
-    """Return a group's YAML. Its `source.exclude` lists the Releases that are disabled until their review."""
+    """Return a group's YAML. Its `source.exclude` lists the Releases that are disabled until their review.
+
+    `group` is the whole document. Its last key must be `spec`, because `source` and its comment are appended as text.
+    """
     excluded = ", ".join(f"/{draft.name}.yaml" for draft in drafts if not draft.enabled)
     source = f"  source:\n    exclude: [{excluded}]  # Remove a Release from this list after its review.\n"
     return documents_text([group]) + (source if excluded else "")

@@ -121,7 +121,7 @@ def _equivalent_kustomization(
     edited = _with_overrides(original, draft, source, checkout)
     expected = access.build(source_directory, {source_file: write(edited).encode()})
     release_directory = posixpath.dirname(release_file)
-    base = posixpath.relpath(f"/{source_directory}", f"/{release_directory}")
+    base = posixpath.relpath(f"/{source_directory}", f"/{release_directory}")  # such as `../../apps/web`
     overlay = _with_overrides({"resources": ["."]}, draft, source, checkout)  # `_relocated` turns "." into `base`.
     for candidate in (overlay, edited):
         content = write(_relocated(candidate, "", base, source_directory, checkout)).encode()
@@ -135,7 +135,8 @@ def _equivalent_kustomization(
 def _relocated(value: Any, field: str, base: str, directory: str, checkout: Checkout) -> Any:
     """Rewrite a kustomization of `directory` for use elsewhere: `app.yaml` becomes `<base>/app.yaml`.
 
-    `field` is the key under which `value` appears. A value that is not an existing path, such as a URL, is kept.
+    `field` is the key under which `value` appears, or "" at the top level. Only existing paths under the keys in
+    `_PATH_FIELDS` are rewritten, so a URL is kept.
     """
     if isinstance(value, dict):
         return {key: _relocated(item, key, base, directory, checkout) for key, item in value.items()}

@@ -49,7 +49,7 @@ def check_statically(
 ) -> None:
     """Add errors for invalid bindings, unbound required inputs and invalid inline values.
 
-    `left_out` lists the groups to skip because they are disabled or their Releases are unknown.
+    `left_out` names the ApplicationGroups whose bindings are skipped: they are disabled, or their Releases are unknown.
     """
     bindings = list(BindingParser(context, problems).bindings(releases, left_out))
     for error in (
@@ -85,9 +85,10 @@ class SyncedFolders:
     """The published directories that nyl's Argo CD Applications sync: one per Release, and `_nyl`."""
 
     def __init__(self, folders: Iterable[str]) -> None:
-        # Keys are case-folded. If directories share a key, the reverse order keeps the alphabetically first one.
+        # Keys are case-folded, so `Web` and `web` share one. The last entry wins, which is `Web` in reverse order.
         self._folders = {fold_path(folder): folder for folder in sorted(folders, reverse=True)}
         self._folders[fold_path(_NYL_DIRECTORY)] = _NYL_DIRECTORY
+        # Maps each parent directory to a synced directory inside it, such as `shop` to `shop/web`.
         self._folder_below = {
             ancestor: folder for key, folder in self._folders.items() for ancestor in ancestor_directories(key)
         }
@@ -134,7 +135,8 @@ def missing_input_error(
 ) -> NylError:
     """Return NYL-INPUT-MISSING for an input with neither a default nor a value.
 
-    `unbound` is None if the input has no binding. Otherwise it describes the state file that does not exist yet.
+    If the input has a binding whose state file does not exist yet, pass the result of reading it as `unbound`. If the
+    input has no binding at all, pass None.
     """
     description = f" ({declaration.description})" if declaration.description else ""
     target = context.target.name
@@ -149,7 +151,7 @@ def missing_input_error(
         place = unbound.place
     subject = f"The input {declaration.name}{description} of {address}"
     sentence = f"{subject}, declared at {release.location}, has no default, {reason}."
-    return context.sentence(Code.INPUT_MISSING, place, sentence, fix)
+    return context.sentence(Code.INPUT_MISSING, place, sentence, fix)  # `error` would prepend the field's name
 
 
 def unit_binding_error(context: BindingContext, binding: Binding) -> NylError | None:
@@ -158,7 +160,7 @@ def unit_binding_error(context: BindingContext, binding: Binding) -> NylError | 
     The unit that publishes the target supplies these values in `context.units`. If `context.units.values` is None, the
     caller only lists the bindings and needs no values.
     """
-    if not isinstance(binding.source, FromUnit):
+    if not isinstance(binding.source, FromUnit):  # `FromUnit` represents `fromPromotion` too
         return None
     if context.units is None:
         sentence = f"uses {binding.source.key}, which is reserved for orchestration and cannot be resolved here."
@@ -183,6 +185,7 @@ def _is_own_publication(context: BindingContext, source: FromGit) -> bool:
         return False
     if publication.prefix and not lock.path.startswith(f"{publication.prefix}/"):
         return False
+    # A repository can have separate fetch and push URLs. One URL in common makes it the same repository.
     publication_urls = spellings(publication.repository, context.own_url)
     locked_urls = spellings(lock.repository, context.own_url)
     return bool(publication_urls & locked_urls)

@@ -30,7 +30,7 @@ from nyl.kubernetes.publication.branch import PublishedFolder
 APPLICATIONS_DIRECTORY = f"{CATALOG_FOLDER}/application.argoproj.io/"
 _PROJECTS_DIRECTORY = f"{CATALOG_FOLDER}/appproject.argoproj.io/"
 BOOTSTRAP_COMMAND = "kubectl apply --server-side --force-conflicts --field-manager argocd-controller -f"
-"""Applies a catalog Application as Argo CD's field manager, which cannot remove a field that another also owns."""
+"""Applies a catalog Application as Argo CD's field manager. Argo CD cannot remove a field that another manager owns."""
 ReadFiles = Callable[[Collection[str]], Mapping[str, bytes]]
 
 
@@ -123,7 +123,10 @@ class TreeFiles(Struct, frozen=True, dict=True):
 
     @cached_property
     def contents(self) -> Mapping[TreeApplication, Mapping[str, str]]:
-        """For each Application, its files: path in its directory, which identifies the object -> path in the tree."""
+        """Each Application's files, such as `{"service/shop/web.yaml": "shop/web/service/shop/web.yaml"}`.
+
+        A key is the path in the Application's directory, and names the object. A value is the path in the tree.
+        """
         contents: dict[TreeApplication, dict[str, str]] = {each: {} for each in self.applications.values()}
         for path in sorted(self.paths):
             if application := self.owner(path):

@@ -9,6 +9,9 @@ If the Application `cascades`, Argo CD deletes its objects too, including a Name
 The functions compare the `old` tree with the `new` one that replaces it. An old Application's `successor` is the same
 Application in the new tree, or None if it is removed. Callers use `outliving_files` and `namespace_errors` to plan an
 update, and then the functions named `*_warning` and `*_warnings` to describe it.
+
+`tree.contents[application]` maps each object's *name* to its path in the tree. The name is the path in the
+Application's directory, such as `service/shop/web.yaml`, so it stays the same in another Application.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -34,8 +37,9 @@ from nyl.kubernetes.publication.applications import (
 )
 
 _NAMESPACE_DIRECTORY = "/namespace/"
-"""The directory of the Namespace objects in an Application."""
+"""The directory of an Application's Namespace objects. To compare it with an object's name, prepend `/` to the name."""
 _DATA_KIND_PREFIXES = ("Persistent", "Stateful", "Namesp")
+"""Match the kinds that contain data: PersistentVolume, PersistentVolumeClaim, StatefulSet and Namespace."""
 _PREVIEW_MOVE_FIX = (
     "if the rollout fails, remove the preview and deploy it again; a preview ignores deletion policies, so check the "
     "other environments' plans for the steps that keep their data"
@@ -95,8 +99,6 @@ def outliving_files(old: TreeFiles, new: TreeFiles) -> set[str]:
 
 def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_other_users) -> Iterator[Diagnostic]:
     """Yield the warnings about the Applications and objects that the new tree removes or moves."""
-    # `contents` maps each object's name to its path in the tree. The name is the path in the Application's directory,
-    # such as `service/shop/web.yaml`, so it stays the same when the object moves to another Application.
     new_owners = _new_owners(old, new)
     for application, old_objects in old.contents.items():
         successor = new.applications.get(application.file)
@@ -113,8 +115,8 @@ def removal_warnings(old: TreeFiles, new: TreeFiles, others: OtherUsers = no_oth
 
         used_namespaces = list(_used_namespaces(old, new, application, others))
         if used_namespaces:
-            # The other two branches may advise confirming the deletion. Here, that would delete the Namespace together
-            # with the objects that other Applications have in it.
+            # Skip the deletion and pruning warnings, which may advise confirming the deletion. That would delete the
+            # Namespace together with the objects that other Applications have in it.
             yield from _namespace_warnings(used_namespaces)
         elif successor is None:
             yield from deletion_warnings(old, application)
@@ -260,7 +262,7 @@ def _used_namespaces(
 def _namespace_warnings(namespaces: Iterable[_UsedNamespace]) -> Iterator[Diagnostic]:
     for namespace in namespaces:
         if namespace.is_moved or namespace.is_automatic:
-            continue
+            continue  # `move_warnings` or `namespace_errors` reports it.
         yield replace(namespace.error.diagnostic, severity=Severity.WARNING)
 
 

@@ -1,11 +1,15 @@
 """Present the plan of a pull request in a project that nyl does not deploy.
 
 Without receipts, nyl would execute every unit as "not deployed yet". Another tool has deployed them, however, so the
-comment compares them with the base branch instead. `compared_with_base` rewrites the report in that way, and
-`next_step_block` adds a note in the pull request that adds nyl to the project (`report.introduces_plans`).
+comment compares them with the base branch instead. For example, if a pull request edits only `api`, then `api` is
+"changed by this pull request", and `db`, whose plan is empty, is unchanged.
+
+`compared_with_base` rewrites the report in that way. `next_step_block` then writes a note for the pull request that
+adds nyl to the project (`introduces_plans`).
 
 A unit is `on_base` if the pull request does not affect it. A unit that waits for its producers has a `wait`, which
-lists them, and a `forecast` if it has a provisional plan.
+lists them, and a `forecast` if it has a provisional plan. It is `BLOCKED`, with `may_run` if the same reconcile would
+run all of those producers.
 """
 
 from collections.abc import Collection
@@ -46,6 +50,7 @@ def next_step_block(report: Report) -> Block | None:
         sentences.append("Check that the plan does not create resources that already exist.")
     elif units and all_have_source_commit:
         sentences.append("Every plan is empty, so a deployment would change nothing either.")
+    # If the comment is too long, the note gets space as early as errors do. If omitted, it counts as a warning.
     return Block.title(Rank.ERRORS, f"> [!NOTE]\n> {' '.join(sentences)} {_NEXT_STEP}", Part.WARNINGS)
 
 
@@ -109,6 +114,7 @@ def _compared(unit: UnitReport, unchanged: Collection[str], *, introduces_plans:
     unit = replace(unit, wait=replace(unit.wait, has_receipt=True), explanation=None)
     if not _has_final_plan(unit, unchanged):
         return unit
+    # No producer changes, so clear all signs of waiting, including `stop`, the reason why the unit does not proceed.
     unblocked = replace(unit, may_run=False, wait=None, forecast=None, stop=None)
     return replace(unblocked, verdict=Action.EXECUTE, reason=reason)
 

@@ -107,7 +107,8 @@ class ImageBuildJob(Struct, frozen=True):
     def argument_options(self) -> list[str]:
         """The options for build arguments, which both builders accept."""
         arguments = dict(self.spec.build_args or {})
-        # NYL_BUILD_COMMIT is the commit of the build context, which can be in another repository.
+        # NYL_BUILD_COMMIT is the commit of the build context, which can be in another repository. Only
+        # `UnitContext`, nyl's implementation of `ExecutionContext`, records the commit of each source field.
         commits = self.context.commits if isinstance(self.context, UnitContext) else {}
         commit = commits.get(self.spec.context.pointer, self.context.revision)
         # buildah warns about an argument that the Dockerfile does not declare.
@@ -198,6 +199,7 @@ def _read_rules(files: Iterable[Path]) -> IgnoreRules:
 
 def _committed_directories(source: SourceField, context: ExecutionContext, rules: IgnoreRules) -> set[str]:
     """List a build context's directories from its commit, as the checkout lacks those whose files are all ignored."""
+    # For each source field, `listings` has all files in its commit, and `roots` has the root of its checkout.
     if not isinstance(context, UnitContext) or source.pointer not in context.listings:
         return set()
     parts = _locate(source, source.path, context).relative_to(context.roots[source.pointer]).parts
@@ -342,6 +344,7 @@ def buildah_options(job: ImageBuildJob, platform: str | None, image_id_file: Pat
     staged = job.staged
     has_registry_cache = bool(spec.cache_from or spec.cache_to)
     return [
+        # buildah reuses layers only if the spec configures a cache.
         *(("--layers",) if has_registry_cache else ()),
         *(("--no-cache",) if job.is_forced or not has_registry_cache else ()),
         *("--force-rm", "--identity-label=false", "--timestamp", str(job.epoch)),
@@ -389,6 +392,9 @@ def _temporary_names(job: ImageBuildJob) -> Iterator[dict[str, str | None]]:
 
     Identical builds share one image in buildah's storage. Removing a name instead of the ID deletes the image only if
     no other build still has a name for it.
+
+    A failed removal is only a warning. If another process kills `buildah rmi`, the unit is uncertain, as it is when any
+    other builder command is killed.
     """
     names = {f"localhost/nyl/build:{secrets.token_hex(8)}": platform for platform in job.spec.platforms or (None,)}
     try:
@@ -582,7 +588,8 @@ def _declared_arguments(dockerfile: Path) -> set[str]:
 def _builder_failure(what: str, result: ToolResult, unit: ResolvedUnit, *, started: bool) -> Failed | Uncertain | None:
     """Return the outcome for the builder command `what`, or None if it succeeded.
 
-    Pass `started=True` if the registry may already have changed when the command fails.
+    The outcome is `Failed` if the command could not start or exited with an error, and `Uncertain` if it timed out, was
+    cancelled or was killed. Pass `started=True` if the registry may already have changed when the command fails.
     """
     why_unfinished = interruption_reason(what, result, unit.timeout)
     if why_unfinished is not None:

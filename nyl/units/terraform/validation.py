@@ -5,8 +5,8 @@ syntax error in the module must still fail the check. `diagnose_failure` disting
 plan. It calls `module_error`, which runs `init -backend=false` and `validate`. A unit that cannot be planned before its
 producer has run uses `module_error` directly.
 
-An error in the module is returned with the category `START`. A failure in the category `EXECUTION` may be due to the
-missing credentials.
+The failure's category tells the caller which case it is. `START` means that the unit cannot start even with
+credentials, as with the syntax error. `EXECUTION` means that a command failed, possibly for lack of credentials.
 """
 
 import json
@@ -32,7 +32,7 @@ _NEEDS_ACCESS = (
 _NEEDS_FILE = ("Invalid function argument", "Error in function call", "Invalid attribute in provider configuration")
 """Errors that a missing file causes, such as an archive or a kubeconfig."""
 _TEMPLATE_ERROR = "vars map does not contain key"
-"""A template that exists uses a variable that `templatefile` does not pass."""
+"""Marks an error with a `_NEEDS_FILE` summary whose file does exist: a template uses a variable that is not passed."""
 _INIT_ERRORS = re.compile(
     r"Unreadable module directory"
     r"|(Unsupported argument|Missing required argument|Extraneous JSON object property) on [^,]+, in module\b"
@@ -53,7 +53,7 @@ def diagnose_failure(
     """Return a `START` failure if the plan would also fail with credentials, and otherwise the plan's own failure.
 
     The backend usually fails first and hides all other errors, so this validates the module without it. `has_module` is
-    false if the plan failed before the module's directory was ready.
+    true if the plan got as far as `init`. An error that nyl itself raised after that point needs no validation.
     """
     failed = error.without_effect  # the outcome of an operation that changed no resources
     if failed.category is not FailureCategory.EXECUTION:
@@ -71,7 +71,7 @@ def module_error(
 
     `awaits_producer` means that a unit on which this one depends has not run yet.
     """
-    preparation = Preparation(Purpose.VALIDATE, before_init=mask_variables)
+    preparation = Preparation(Purpose.VALIDATE, before_init=mask_variables)  # hides sensitive values in the output
     # A producer or a Terragrunt hook may still build a missing file before `plan`.
     may_lack_files = awaits_producer or bool(unit.spec.get("terragrunt"))
     cannot_validate = (TerraformError, OSError, ValueError, KeyError)
@@ -90,7 +90,7 @@ def is_module_error(diagnostic: Any, *, may_lack_files: bool) -> bool:
         return False
     summary = diagnostic["summary"]
     if may_lack_files and summary in _NEEDS_FILE:
-        return _TEMPLATE_ERROR in diagnostic.get("detail", "")
+        return _TEMPLATE_ERROR in diagnostic.get("detail", "")  # Otherwise, assume that the file is built later.
     # In the deployment, an environment variable may supply a provider's required argument.
     in_provider = (diagnostic.get("snippet", {}).get("context") or "").startswith("provider ")
     if in_provider and summary == "Missing required argument":
@@ -115,7 +115,7 @@ def _init_error(workdir: Workdir) -> Failed | None:
 
 def _validation_error(workdir: Workdir, *, may_lack_files: bool) -> Failed | None:
     if session := workdir.terragrunt:
-        has_run_tool = bool(session.variables)
+        has_run_tool = bool(session.variables)  # the environment that Terragrunt passed to Terraform or OpenTofu
         if not has_run_tool:
             return None  # Terragrunt failed before it ran the tool, so the module lacks its generated files.
         workdir = replace(workdir, folder=session.folder)

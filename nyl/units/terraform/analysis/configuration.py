@@ -3,8 +3,11 @@
 `read_module(tree, "infra/app")` returns a `Module`, whose properties list its backend, variables and outputs. These
 contain only literals: any other expression, such as `var.name`, becomes `UNKNOWN`.
 
-`RootVariables` supplies a root module's variables to the evaluator. The evaluator has a separate marker for an unknown
-value, the string `ANY`, which can also be part of a longer string. `either([a, b])` is a value that may be `a` or `b`.
+`RootVariables` looks up a root module's variables for code that evaluates expressions, such as input discovery. Its
+results are `Value`s, in which the string `ANY` marks what is unknown. Unlike `UNKNOWN`, `ANY` can be part of a longer
+string. `either([a, b])` is a value that may be `a` or `b`.
+
+`automatic_var_files`, `version_files` and `read_backend_files` cover the other files that configure a module.
 
 Parsed files are cached by blob id, and the parser is imported only on a cache miss.
 """
@@ -158,7 +161,11 @@ def parse_module(texts: Mapping[str, bytes], program: str) -> Module:
 
 
 def parse_files(tree: SourceTree, paths: Iterable[str], format: Format) -> dict[str, HclBlock]:
-    """Parse files by path, skipping paths that are not files."""
+    """Parse files by path, skipping paths that are not files.
+
+    The format `json` is for `.tf.json` files. `json-values` reads every value as a literal, as in `.tfvars.json`.
+    """
+    # The first argument is the cache's namespace. Change its number whenever the parser's output changes.
     parsed = tree.parse(f"terraform-{format}/1", paths, partial(_parse, format))
     return {path: _block(path, data) for path, data in parsed.items()}
 
@@ -217,7 +224,10 @@ def read_backend_files(tree: SourceTree, paths: Iterable[str]) -> dict[str, Any]
 
 
 class RootVariables:
-    """Applies Terraform's precedence: default, environment variable, variable files in order, `spec.variables`."""
+    """Applies Terraform's precedence: default, environment variable, variable files in order, `spec.variables`.
+
+    `spec` is the unit's spec. Each of `var_files` is a path with its tree, because they can be in different commits.
+    """
 
     def __init__(self, spec: Mapping[str, Any], var_files: Iterable[tuple[SourceTree, str]]) -> None:
         self._spec = spec
@@ -327,7 +337,7 @@ def _block(path: str, data: Sequence[Any]) -> HclBlock:
 
 
 def _value(data: Any) -> Value:
-    """Convert data to the evaluator's form: `UNKNOWN` and a spec's references, which only a run resolves, are `ANY`."""
+    """Convert data to a `Value`: `UNKNOWN` and a spec's references, which only a run resolves, are `ANY`."""
     if isinstance(data, Mapping):
         return ANY if REFERENCE_KEYS.intersection(data) else {name: _value(item) for name, item in data.items()}
     if isinstance(data, list | tuple):
@@ -357,6 +367,7 @@ def _by_name(blocks: Iterable[HclBlock]) -> dict[str, BlockSettings]:
 
 def _uses_workspace(expression: Expression) -> bool:
     match expression:
+        # An expression is `[kind, detail, *operands]`. This one gets the key `workspace` of the name `terraform`.
         case ["get", _, ["name", "terraform" | "tofu"], ["literal", "workspace"]]:
             return True
     return any(map(_uses_workspace, expression[2:]))
