@@ -21,6 +21,7 @@ from nyl.core.text import without_colours, without_moves
 
 _NAME = "add-mask"
 _COMMAND = r"(?i)::add-mask(?: [^:]*(?::[^:]+)*)?::|(?P<legacy>##\[add-mask(?: [^\]]*)?\])"
+"""The command up to its value: `::add-mask::` or `##[add-mask]`, with optional properties after the name."""
 _OWN_LINE_PREFIX = r"\s*|.*\((?:local|remote)-exec\):\s*"
 """What precedes a command that has its own line: indentation, or the prefix of a Terraform provisioner."""
 _LITERAL_WORD = r"""[^\s"'`$\\]+\s*"""

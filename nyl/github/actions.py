@@ -28,7 +28,7 @@ _FAILURES = (Exit.FAILED, Exit.UNCERTAIN)
 SUMMARY_LIMIT = 1024 * 1024
 """The limit per step in bytes. GitHub discards a larger summary entirely."""
 _MAX_BUFFER_BYTES = 1 << 20
-"""The size in bytes above which a unit's buffer moves to a file."""
+"""Above this size, a unit's buffer moves from memory to a file."""
 
 
 def workflow_command(name: str, data: str = "", **properties: str) -> str:
@@ -53,7 +53,7 @@ def new_token() -> str:
 
 
 def annotations(diagnostics: Iterable[Diagnostic], ended: Exit, is_file: Callable[[str], bool]) -> Iterator[str]:
-    """Return one annotation per distinct diagnostic. Beyond `SHOWN`, the last annotation reports how many are omitted.
+    """Return one annotation per distinct diagnostic. Over GitHub's limit, the last one counts those omitted.
 
     `ended` is the command's exit code. If the command failed, a warning about the cause, such as a failed unit, becomes
     an error. `is_file` returns whether a path is a file in the repository. Only those files are annotated, because a
@@ -123,7 +123,7 @@ class UnitGroups:
 
     @renamed(told="rendered")
     def aside(self, rendered: Iterable[str]) -> Iterator[str]:
-        """Yield a heartbeat, the message that nyl prints while the log is idle. Then stream a buffered unit, if any."""
+        """Yield the message that nyl prints while the log is idle, outside any group. Then stream a buffered unit."""
         yield from self._outside(rendered)
         if self._buffers:
             yield from self._stream_next()

@@ -9,6 +9,7 @@ nyl posts each pull request's plan as a comment. The comment divides a unit's de
   approves nothing.
 * Pull request 3 replaces a server, and 4 changes that server's image before 3 is deployed. They approve the replacement
   together: 3 has caused it, and 4 has shown its final values.
+* A bot opens and merges pull request 5, so no person has read its comment. It approves only changes that lose no data.
 
 `approved_destructions` is the entry point. A `ShownUnit` is a set of one unit's destructions, from a comment or a plan.
 `a | b` is the union of two such sets, and `a.covers(b)` tests for a superset.
@@ -67,7 +68,7 @@ class PlanComment(Struct, frozen=True):
     inputs: str | None = None
     """The digest of the unit's inputs."""
     targets: Mapping[str, str] = {}
-    """A digest of each replacement's new values, by address."""
+    """A digest of each replacement's new values, by address. Unrelated to Terraform's `-target`."""
     on_base: bool = False
     """Whether the unit is the same as on the base branch, so that the pull request causes none of its changes."""
     is_uncompared: bool = False
@@ -91,8 +92,11 @@ class Destruction(Struct, frozen=True):
     """The unit's kind, such as `OpenTofu`."""
 
     def matching(self, shown: ShownUnit, comment: PlanComment) -> ShownUnit:
-        """Return `shown` without the replacements whose new values differ between the comment and this plan."""
-        # With the same inputs, the values are not compared. Those of a provisional plan, for example, were assumed.
+        """Return `shown` without the replacements whose new values differ between the comment and this plan.
+
+        For example, a comment that replaces a server with image A does not approve replacing it with image B.
+        """
+        # Equal inputs suffice. The values can still differ, as when the comment showed a provisional plan.
         if comment.inputs in self.inputs:
             return shown
         equal_digests = comment.targets.items() & self.targets.items()
@@ -107,7 +111,7 @@ class Destruction(Struct, frozen=True):
         """Return `shown` without a teardown, and without the changes that can lose data, such as deleting a volume."""
         if shown.action == Action.TEARDOWN:
             return _NOTHING
-        # The fresh plan is included because it marks the volumes, which the comments of some nyl releases do not.
+        # Comments from some versions of nyl do not say which resources are volumes, so also check the fresh plan.
         lost = data_losses(self.kind, (*shown.resources, *self.changes.resources))
         return replace(shown, resources=tuple(change for change in shown.resources if change not in lost))
 
@@ -144,7 +148,11 @@ class CommentApproval(Struct, frozen=True):
 
 
 class _NewerComments:
-    """Collects the comments from newest to oldest, because a newer one affects which changes an older one approves."""
+    """What the comments read so far, from newest to oldest, mean for an older one.
+
+    In the module's example, the comment of 3 shows outdated values, and 4 may have rewritten its lines. It still
+    approves the replacement, because the comment of 4 lists that as pending, with the values that are now planned.
+    """
 
     def __init__(self, planned: Destruction) -> None:
         self._planned = planned
@@ -164,7 +172,7 @@ class _NewerComments:
         """Return which of its `own` destructions an older comment approves, and the objections to the others."""
         overwriters = self._overwriters_of(older)
         reviewed, objections = _reviewed_changes(self._planned, older, own, overwriters)
-        if older.is_unattended:
+        if older.is_unattended:  # A newer comment adds nothing to what a bot's merge approves.
             return reviewed, objections
         confirmed = tuple(change for change in own.resources if self._is_confirmed_later(change, overwriters))
         return reviewed | ShownUnit(resources=confirmed), objections
@@ -223,7 +231,11 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
 
 
 def _without_runs_awaiting_retry(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[UnitRun]:
-    """Drop the latest runs that failed and were not rolled back, because their retry still needs the comments."""
+    """Drop the latest runs that failed and were not rolled back, because their retry still needs the comments.
+
+    If the run of commit B failed, it is dropped. If a later run deployed the older commit A, B was rolled back and its
+    run stays. A run's position is 0 at the branch's tip, and higher for older commits.
+    """
     later_run_position = 0
     for index, run in enumerate(runs):
         position = _count_newer_commits(commits, run)

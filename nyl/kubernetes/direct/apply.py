@@ -218,7 +218,7 @@ class Applier(Struct, frozen=True):
         if hook.live:
             deleted = cluster.kubectl.run(KubectlVerb.DELETE, hook.content, "--ignore-not-found", "--timeout=5m")
             cluster.output.append(cluster.check(deleted).stdout)
-        cluster.submit(KubectlVerb.APPLY, [replace(hook, live=None)])
+        cluster.submit(KubectlVerb.APPLY, [replace(hook, live=None)])  # The task is new, so its field manager is nyl.
         return hook.identity
 
     def _drop_finished(self, tasks: set[ObjectIdentity]) -> list[str]:

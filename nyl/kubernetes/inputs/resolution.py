@@ -6,6 +6,8 @@ A Release declares an input such as `replicas: {type: integer, default: 1}`. Its
 2. The target's binding: `replicas: {value: 3}`, or a source such as `fromFile`.
 3. The default.
 
+A target selects its Releases through ApplicationGroups ("groups"), so a Release's address is `<group>/<release>`.
+
 `resolve_inputs` resolves a whole target, which has no overrides. `nyl render`, `nyl diff` and `nyl apply` work on one
 Release. They call `read_overrides` and `check_overrides`, and then either `binding_group` and `resolve_release` to use
 a target's bindings, or `unbound_inputs` to use none.
@@ -301,7 +303,7 @@ class _Resolution:
             given = bound.get(name)
             if name in overrides:
                 inputs[name] = EffectiveInput(overrides[name], InputSource.OVERRIDE)
-            elif given is not None and given.is_bound:
+            elif given is not None and given.is_bound:  # `is_bound` is False if a state file does not exist yet.
                 if given.is_known:  # An unresolved `fromUnit` binding has no value to check.
                     self._check_value(release, declaration, given)
                 inputs[name] = EffectiveInput(given.value, given.source, given.detail)

@@ -208,7 +208,7 @@ class ApplicationGroup(Struct, frozen=True):
     destination_namespace: str | None
     """None: the namespace of each Release."""
     output_path: str
-    """Relative to the target's prefix and not encoded. Defaults to the group's name."""
+    """Relative to the target's prefix, before `release_folder` percent-encodes it. Defaults to the group's name."""
     application_name_template: str | None
     application_labels: Mapping[str, str]
     application_annotations: Mapping[str, str]
@@ -272,6 +272,7 @@ class ReleaseSpec(Struct, frozen=True):
     """A Release's rendered spec, without its inputs."""
 
     include: tuple[str, ...] = ()
+    """Globs of the Release's other files. Those that match `include_raw` are included too, but without templating."""
     additional_namespaces: tuple[str, ...] = ()
     application_override: Mapping[str, Any] = {}
     include_raw: tuple[str, ...] = ()

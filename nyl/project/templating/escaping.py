@@ -8,6 +8,10 @@ The right escaping depends on the scalar around the value, which is known only a
 
 A value that may be intended as YAML, such as the string `[a, b]`, is inserted as it is, with a warning.
 
+Some values become text before they are printed: if `x` is None, `{{ 'v' ~ x }}` prints `vNone`. `Printer` notes such a
+value when it is converted, and attaches it as a *part* to a printed string that contains its text. `Insertion` then
+reports the part, here as "null is inserted into a string".
+
 *Plain* scalars have no quotes, *block* scalars start with `|` or `>`, and *flow* style is inside `[...]` or `{...}`.
 """
 
@@ -39,6 +43,7 @@ _SAFE = re.compile(r"[\w/](?:[\w./@+=-]|[: ](?=[\w/]))*")
 _FRAGILE = re.compile(r"(?<!\S)#|[\\\n]|''")
 """A comment sign, backslash, newline or doubled quote, which YAML may alter without an error."""
 _PYTHON_NOTATION = re.compile("['A-Z]")
+"""Finds a string, True, False or None in a collection's text. Without them, as in `[1, 2]`, the text is valid JSON."""
 _YAML_FILTERS = frozenset({"tojson", "quote", "indent", "safe"})
 _TEXT_FILTERS = frozenset({"join", "format", "replace", "string", "lower", "trim"})
 _CAPTURING = (nodes.Macro, nodes.CallBlock, nodes.FilterBlock, nodes.AssignBlock)
@@ -70,7 +75,7 @@ class Printed(Struct, frozen=True):
     text: str
     origin: TextOrigin
     parts: tuple[Any, ...]
-    """The values in `text` that may need a diagnostic, such as the None that `'v' ~ x` has turned into `vNone`."""
+    """The values in `text` that may need a diagnostic: None, booleans, collections, and unescaped captured strings."""
 
 
 class Printer:
@@ -82,7 +87,7 @@ class Printer:
         self._environment = environment
         self._rules = rules
         self._recent_parts: deque[tuple[str, Any]] = deque(maxlen=16)
-        """The latest candidates for `Printed.parts`, each as the text to search for and the value."""
+        """What `_convert` and `_capture` have noted, such as `("None", None)`. Older entries are not reported."""
         environment.filters |= {_PRINT: self._print, _CAPTURE: self._capture, _CONVERT: self._convert}
 
     def start(self) -> None:
@@ -114,7 +119,8 @@ class Printer:
         text = str(value)
         if type(value) in (int, float):
             return text
-        if isinstance(value, YamlText):  # the result of `to_yaml` or `native`
+        if isinstance(value, YamlText):
+            # The result of `to_yaml` or `native` counts as COMPUTED, because `Insertion` still has to lay it out.
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
         if not isinstance(value, str):
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
@@ -139,6 +145,7 @@ class Printer:
     def _print_yaml(self, printed: Printed, literals: tuple[Any, ...]) -> str:
         """Print text that the template has escaped. It gets a placeholder only if `Insertion` has to check it."""
         text = printed.text
+        # `Insertion._quoted` warns about a newline or a backslash that ends up inside quotes.
         adds_backslash = any("\\" in str(literal) for literal in literals)
         needs_check = printed.parts or adds_backslash or "\n" in text or PLACEHOLDER in text
         if not needs_check:
@@ -272,6 +279,7 @@ class Insertion:
 
         text = PLACEHOLDERS.sub(indented, source)
         if all(value.origin is TextOrigin.DATA for value in values):
+            # Parse the block as a list item in the column of its key, to compare what YAML reads with the values.
             dash = " " * span.parent + "- "
             actual = _parse_scalar(f"{dash}{text}\n") or ""
             intended = self._fill(_parse_scalar(f"{dash}{source}\n") or "")
@@ -283,7 +291,7 @@ class Insertion:
 
     def _plain(self, span: Span, source: str, values: list[Printed]) -> str:
         text = self._fill(source)
-        # The text before the scalar on its line. In flow style, a scalar never counts as the start of a line.
+        # The text before the scalar on its line. In flow style, "[" stands in so that it never starts a line.
         prefix = "[" if span.in_flow else line_prefix(self._draft, span.start)
         if PLACEHOLDERS.fullmatch(source):
             value = values[0].value

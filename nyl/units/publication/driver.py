@@ -82,7 +82,7 @@ class KubernetesPublicationDriver:
 
     def inputs(self, spec: Mapping[str, Any]) -> Inputs:
         """Require a commit but no checkout, because rendering reads Git objects directly."""
-        return Inputs(private=True, requires_commit=True)
+        return Inputs(private=True, requires_commit=True)  # `private` checks out only the listed files, here none
 
     def claims(self, spec: Mapping[str, Any], source: ClaimSource) -> list[str] | None:
         """Claim the target's directory on its branch. The trailing `/` extends the claim to all subdirectories."""

@@ -34,6 +34,7 @@ _Outcome = TypeVar("_Outcome")
 TREE = "tree"
 _LOCATION_KEYS = ("repository", "branch", "pathPrefix")
 _IDENTITY_KEYS = (*_LOCATION_KEYS, "indexDigest")
+"""Two artifacts that are equal in these keys describe the same files in the same location."""
 
 
 def retryable_failure(message: str) -> Failed:
@@ -106,7 +107,7 @@ def published_tree(
 
 
 def former_place(artifact: Mapping[str, Any], before: Mapping[str, Any] | None) -> str | None:
-    """Describe the previous artifact's location if it differs from the current one."""
+    """Describe where the tree was, such as `staging on deploy of this repository`, or return None if it stayed."""
     if before is None or all(before.get(key) == artifact[key] for key in _LOCATION_KEYS):
         return None
     repository, branch, prefix = (before.get(key) for key in _LOCATION_KEYS)
@@ -128,7 +129,7 @@ def index_digest(published: PublishedFolder) -> str | None:
 
 
 def described_owner(owner: IndexOwner) -> str:
-    """Describe a tree's owner by its environment and, if known, its state location."""
+    """Describe a tree's owner. `owner.place` is the location of its environment's state, not that of the tree."""
     return f"a unit of {owner.environment}" + (f" (state in {owner.place})" if owner.place else "")
 
 

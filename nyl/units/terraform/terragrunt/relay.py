@@ -41,8 +41,11 @@ UNIT_LIBRARY_PATH = "NYL_UNIT_LIBRARY_PATH"
 LAUNCH = "--launch"
 CACHE = ".terragrunt-cache"
 CALL = "call.json"
+"""The record of the requested call. `_describe` lists its fields."""
 OUTPUTS = "outputs-"
+"""The prefix of a dependency's record, which contains its directory, a NUL byte and the text of `output -json`."""
 _DEPENDENCY_INIT = ["init", "-get=false"]
+"""The call with which Terragrunt prepares to read a dependency's outputs."""
 _PLAN_RECORD = "plan.json"
 """The record of the last `plan`, which an apply is checked against."""
 _INPUT_PREFIXES = ("TF_VAR_", "TF_WORKSPACE")
@@ -83,11 +86,12 @@ def _restore_library_path() -> None:
 
 
 def _exec(argv: list[str]) -> NoReturn:
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores SIGPIPE, and the program would inherit that.
     os.execv(argv[0], argv)
 
 
 def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
+    """Record the call, run the tool and add its exit code. An apply with other settings than its plan does not run."""
     file = Path(settings["records"], CALL)
     command = settings["command"]
     call = _describe(arguments, settings["root"])
@@ -104,7 +108,7 @@ def _run_requested(settings: dict[str, Any], arguments: list[str]) -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: None)
     status = subprocess.call(argv, stdout=_TOOL_STDOUT, env=call["variables"]) if command else 0
-    if command == "plan" and status in (0, 2):
+    if command == "plan" and status in (0, 2):  # With `-detailed-exitcode`, 2 is a plan with changes.
         copy_plan(arguments, Path.cwd(), Path(settings["root"]))
     file.write_text(json.dumps({**call, "status": status}), "utf-8")
     return status
@@ -151,12 +155,15 @@ def for_saved_plan(
 ) -> dict[str, Any]:
     """Check the record of an apply against that of its plan, and return it with the plan's input variables.
 
-    The result's `unplanned` lists the settings that differ, which stop the apply. The variables in `shared` may differ,
-    because one expression sets them for both commands. `options` are the options to compare, such as `target`.
+    If `TF_VAR_size` differs between the two, the result's `unplanned` is `["TF_VAR_size"]`, which stops the apply.
+    Variable files and the command-line options named in `options`, such as `target`, are compared too.
+
+    The variables in `shared` are not compared. One `extra_arguments` block sets them for both commands, and a value
+    such as a token can differ each time.
     """
     apply_inputs = _inputs(call)
     plan_inputs = _inputs(plan)
-    # For a saved plan, Terragrunt removes the `-var` of `-var a=1` but leaves `a=1`, which must be removed too.
+    # For a saved plan, Terragrunt removes the `-var` of `-var a=1` but leaves `a=1`. `kept` omits such stray values.
     *words, plan_file = call["arguments"]
     kept = [word for before, word in pairwise(["", *words]) if word.startswith("-") or _TAKES_VALUE.fullmatch(before)]
 
@@ -189,6 +196,7 @@ def _option_values(call: Mapping[str, Any], command: str, option: str) -> set[st
     added = (call["variables"].get(name, "") for name in ("TF_CLI_ARGS", f"TF_CLI_ARGS_{command}"))
     words = " ".join([*added, *(call["arguments"] if command == "plan" else ())])
     unquoted = re.sub("[\"']", "", words)
+    # Matches `-target=a`, `--target a`, or the option without a value.
     return set(re.findall(rf"(?:^| )--?{option}(?:[= ]+([^- ]\S*)|(?= |$))", unquoted))
 
 
@@ -196,8 +204,8 @@ def _read_dependency(settings: dict[str, Any], arguments: list[str]) -> int:
     """Read each dependency's outputs once, so that `init`, `plan` and `apply` use the same values."""
     directory = Path.cwd()
     unit_directory = str(directory).rpartition(f"/{CACHE}/")[0] or str(directory)
-    # A directory directly in the cache is temporary, so the unit identifies the dependency. A deeper directory is the
-    # key itself: it may be in a `download_dir` that several units share, so `unit` could be the same for all of them.
+    # `vpc/.terragrunt-cache/123` is temporary, so the key is `vpc`. For `x/.terragrunt-cache/a/b`, the key is the whole
+    # path, because `x/.terragrunt-cache` may be a `download_dir` that several dependencies share.
     is_temporary = directory.parent.name == CACHE
     key = sha256(os.fsencode(unit_directory if is_temporary else directory)).hexdigest()
     file = Path(settings["records"], OUTPUTS + key)
