@@ -4,6 +4,10 @@ The notes are a rename, the reason that the unit runs or waits, a warning about 
 
     renamed from `web`; `app/main.py` changed; deployed with nyl 1.2.0
 
+A unit's report has a `reason` to run, and a `detail` about its verdict, such as an error. It has a `wait` if it only
+waits for its producers, and a `stop` if something else keeps it from running, such as a hold or a missing approval.
+`reason_text` words both the reason and the detail for people, and `detail_text` only the detail.
+
 Every renderer calls `row_notes`. The result is plain text with names in backticks, and still needs escaping.
 """
 
@@ -54,8 +58,8 @@ def row_notes(
 ) -> str:
     """Return a unit's notes with semicolons between them, or ''.
 
-    A unit has a `reason` to run, and a `detail` about its verdict, such as an error. The notes avoid repeating a detail
-    that is in the `diagnostics`. Turn off `with_reason` if the progress output has already shown the reason.
+    The notes avoid repeating a detail that is in the `diagnostics`. Turn off `with_reason` if the progress output has
+    already shown the reason.
     """
     match medium:
         case Medium.STATUS_PAGE:
@@ -77,6 +81,7 @@ def _rename_note(unit: UnitReport, medium: Medium) -> str:
 
 
 def _version_note(unit: UnitReport, medium: Medium) -> str:
+    """Name the nyl version that deployed the unit. `nyl_version` is set only if it is not the running one."""
     is_status_command = isinstance(unit.verdict, UnitState)
     if not unit.nyl_version or (medium is Medium.TERMINAL and not is_status_command):
         return ""
@@ -85,14 +90,17 @@ def _version_note(unit: UnitReport, medium: Medium) -> str:
 
 
 def _public_note(unit: UnitReport) -> str:
-    """Return a note such as "for db" (after "waiting"), "main.tf changed" or "exit code 1, retryable"."""
+    """Return a note such as "for db" (after "waiting"), "main.tf changed" or "exit code 1, retryable".
+
+    The status page may be public, so its notes must not quote tool output or values.
+    """
     if unit.wait is not None:
         return f"for {enumerated(unit.wait.producers, 2)}"
     if unit.verdict is UnitState.READY:
         return changes_text(unit.changed, with_values=False).replace("`", "")
     if unit.verdict is not UnitState.FAILED:
         return ""
-    notes = [unit.category]
+    notes = [unit.category]  # the kind of failure, such as `backend`
     exit_code = _EXIT_CODE.search(unit.detail)
     if exit_code and unit.category == "execution":
         notes = [f"exit code {exit_code[1]}"]
@@ -102,6 +110,7 @@ def _public_note(unit: UnitReport) -> str:
 
 
 def _piped_reason(unit: UnitReport, diagnostics: Sequence[Diagnostic], *, with_reason: bool) -> str:
+    """Return the reason and the detail, or only the detail. A detail that repeats a diagnostic is then "see CODE"."""
     if with_reason:
         return reason_text(unit)
     if not unit.detail:
@@ -132,6 +141,7 @@ def _markdown_reasons(unit: UnitReport) -> list[str]:
     notes = []
     if unit.stop is not None:
         notes.append(unit.stop.hold_reason)
+    # A blocked unit that may run after its producers. `explanation` compares its inputs with its last deployment.
     if unit.may_run and unit.explanation is not None and unit.wait is None:
         changed = len(unit.explanation.fields) + len(unit.explanation.files)
         if changed:

@@ -120,7 +120,7 @@ def elapsed(seconds: float) -> str:
 
 
 class InOrder:
-    """The default `Arrangement`, which passes lines through unchanged."""
+    """The default `Arrangement`, which passes lines through unchanged. `told` is a parameter's former name."""
 
     @renamed(told="rendered")
     def arrange(self, _event: Event, rendered: Iterable[str]) -> Iterable[str]:
@@ -232,7 +232,7 @@ class PlainProgress:
                 self._stream.write(f"{line}\n")
                 self._last_write = now
                 self._has_written = True
-                self._next_heartbeat_after = self._heartbeat_interval
+                self._next_heartbeat_after = self._heartbeat_interval  # `first_word` no longer applies
             self._stream.flush()
         except (OSError, ValueError):
             self._closed.set()  # continue without progress if the stream closes

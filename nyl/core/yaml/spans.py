@@ -1,7 +1,7 @@
 """Locate scalars, comments and aliases in text that is not valid YAML yet, such as a template.
 
 For `tags: [a, "b"] # new`, `scan_spans` yields the positions of `tags`, `a`, `"b"` and `# new`. libyaml cannot do
-this: it drops comments and stops at the first error.
+this: it drops comments and stops at the first error. `flow_text` and `join_surrogates` make JSON readable as YAML.
 
 As in the YAML specification, *flow* style is inside `[...]` or `{...}`, and *block* style is everything else. A *plain*
 scalar has no quotes, and a *block scalar* starts with `|` or `>`.
@@ -15,20 +15,21 @@ from typing import Any
 from msgspec import Struct
 
 PLACEHOLDER = "\ufdd0"
-"""A Unicode noncharacter that marks text to be inserted later."""
+"""A Unicode noncharacter that marks where a template's `{{ value }}` is inserted later."""
 
 # The tokens of both styles. An alternative without a named group matches text to skip.
 _SHARED_TOKENS = (
-    r"(?P<comment>(?<![^ \t\n])#.*)"
-    r"|(?P<alias>\*[\w-]+)"
-    r"|[&!][^\s,\[\]{}]*"  # an anchor or a tag
+    r"(?P<comment>(?<![^ \t\n])#.*)"  # `#` at the start of a line or after whitespace
+    r"|(?P<alias>\*[\w-]+)"  # `*name`
+    r"|[&!][^\s,\[\]{}]*"  # `&anchor` or `!tag`
     r"|^(?P<document>---|\.\.\.)(?!\S)"
-    r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')"""
+    r"""|(?P<quoted>"(?>(?:[^"\\]|\\[\s\S])*)"|'(?>(?:[^']|'')*)')"""  # `"a\"b"` or `'it''s'`
     r"|(?P<open>[\[{])|(?P<close>[\]}])"
 )
-# One line of a plain scalar, up to `: ` or ` #`.
+# One line of a plain scalar, such as `a:b c` in `a:b c: d`. It repeats three alternatives: an ordinary character, a
+# colon with no whitespace after it, and spaces that are not followed by `#`, `: ` or the end of the line.
 _PLAIN = r"(?>(?:[^ \t\n:]|:(?=[^ \t\n])|[ \t]++(?![#\n]|:\s|\Z))+)"
-# In flow style, a plain scalar can span lines, and also ends at a comma, bracket or brace.
+# The same in flow style, where the scalar can span lines, and also ends at a comma, bracket or brace.
 _FLOW_PLAIN = r"(?>(?:[^ \t\n:,\[\]{}]|:(?=[^\s,\[\]{}])|[ \t\n]++(?![#,\[\]{}]|:\s))+)"
 # `item` is the `-` of a list item or the `?` of an explicit key. `block` is a block scalar's header, such as `|-`.
 _BLOCK_TOKEN = re.compile(
@@ -38,7 +39,7 @@ _BLOCK_TOKEN = re.compile(
 _FLOW_TOKEN = re.compile(rf"""{_SHARED_TOKENS}|(?<=["']):|(?![ \t\n])(?P<plain>{_FLOW_PLAIN})""", re.MULTILINE)
 _KEY_COLON = re.compile(r"[ \t]*:(?!\S)")
 _NEXT_LINE_INDENT = re.compile(r"(?: *\n)+( *)")
-# Group 1 is a surrogate pair, such as `\ud83d\ude00`. Other escapes match too, so that `\\` is consumed as a whole.
+# `pair` is a surrogate pair, such as `\ud83d\ude00`. Other escapes match too, so that `\\` is consumed as a whole.
 _ESCAPE = re.compile(r"(?P<pair>\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2})|\\.")
 
 
@@ -112,13 +113,13 @@ def _is_valid(text: str) -> bool:
     import yaml
 
     try:
-        return all(yaml.scan(text, Loader=yaml.CBaseLoader))
+        return all(yaml.scan(text, Loader=yaml.CBaseLoader))  # `all` only drives the scanner; every token is true
     except yaml.YAMLError:
         return False
 
 
 def _plain_scalar_end(text: str, start: int, first_line_end: int, parent_column: int) -> int:
-    # A placeholder that starts a line does not continue on the following lines.
+    # If a line starts with an inserted `{{ value }}`, the lines below it are scanned as separate tokens.
     if text[start] == PLACEHOLDER and not line_prefix(text, start).strip():
         return first_line_end
     # The scalar continues on each line that is indented more than its parent, and is not a comment, item or key.

@@ -8,6 +8,9 @@ The Application `api` in Argo CD's project `default` becomes these files:
 
 `convert` chooses the targets, builds a `Draft` of each Release, and renders it once. Rendering reveals the Release's
 namespaces, its errors, and whether it deploys other Applications. An error in one Application skips only that one.
+
+A `ReviewNote` warns the user that a Release may differ from its Application. With `disables=True`, the Release is
+written, but is not published until the user has reviewed it.
 """
 
 import json
@@ -162,6 +165,7 @@ def _parsed(document: ApplicationDocument, committed: str) -> ConversionOutcome:
 
 
 def _publication_url(trial: TrialRendering) -> str | None:
+    """Return None to publish to the project's remote. Without a remote, guess the URL from the Applications."""
     if trial.remote_url:
         return None
     return trial.assumed_url or "."
@@ -405,6 +409,7 @@ def _project_files(session: RenderSession, outcomes: Sequence[ConversionOutcome]
 def _group_files(
     directory: str, members: Sequence[ConversionOutcome], target: TargetChoice, projects: "_ProjectDefinitions"
 ) -> Iterator[tuple[str, bytes]]:
+    """Yield a directory's `_application-group.yaml`, and its Releases with their supporting files."""
     drafts = [member.draft for member in members if member.draft]
     project_ref, new_definitions = projects.reference(drafts[0].application.spec.project)
     spec = group_spec({**project_ref, **members[0].settings}, drafts)

@@ -172,6 +172,7 @@ class _NewTargets(Struct, frozen=True):
         if declared is not None and _canonical(declared.destination) != cluster:
             problem = NotConvertible(f"The Cluster {name} has another destination.", "pass a new name to --target")
         spec: dict[str, Any] = {"applicationGroupSelector": {"matchLabels": labels}}
+        # A project without ArgoCDInstances assumes that Argo CD runs in `argocd` on the target's own cluster.
         is_default_installation = not self.has_remote_clusters and self.argocd_namespace == _DEFAULT_NAMESPACE
         if self.declarations.argocd_instances or not is_default_installation:
             instance, missing = self._argocd_instance(cluster)

@@ -49,6 +49,7 @@ _DEFAULT_PROJECT: _ArgoSpec = {
     "destinations": [{"server": "*", "namespace": "*"}],
     "clusterResourceWhitelist": [{"group": "*", "kind": "*"}],
 }
+"""The spec of the AppProject `default`, as Argo CD installs it."""
 
 
 class _Change(Struct, frozen=True):
@@ -199,6 +200,7 @@ def _segment_regex(segment: str) -> str:
 
 def _matches(pattern: tuple[re.Pattern[str] | None, ...], path: tuple[str, ...]) -> bool:
     # `**` can match any number of keys, so track every position in the pattern that the keys so far can reach.
+    # None in the pattern stands for `**`.
     positions = _skip_globstars(pattern, {0})
     for key in path:
         next_positions = set()

@@ -77,13 +77,13 @@ def literal_part(document: RawDocument, file: str) -> str:
     """
     document = _without_outer_tags(document)
     if document.is_flow:
-        parse_text(document.text, file, document.line)
+        parse_text(document.text, file, document.line)  # Report syntax errors, which `split_unit` does not handle.
     parts = split_unit(document, file)
     if parts.spec is None or not has_template_tags(parts.spec):
         return document.text
     if document.is_flow or _inline_value(parts.spec):
         return _checked_flow_text(document, file, parts.spec, parts.spec_line)
-    kept_lines = parts.envelope.split("\n")
+    kept_lines = parts.envelope.split("\n")  # the whole document, with blank lines in place of the spec
     spec_lines = parts.spec.split("\n")
     spec_start = parts.spec_line - document.line
     kept_lines[spec_start] = spec_lines[0]  # the key `spec:`

@@ -8,8 +8,17 @@ Such a plan has a summary, and a diff for each Kubernetes object. `SectionedPlan
 3. The diffs of *workloads*, which are objects that run Pods, and then those of other objects.
 4. The diffs of *definitions*, which are CustomResourceDefinitions and usually long and generated.
 
-Diffs are shortened one by one, so that a large one displaces no others. *Minor* diffs, which change only version
-labels, comments or formatting, are never shown.
+Diffs are shortened one by one, so that a large one displaces no others. A workload's diff can shrink to this:
+
+    --- a/web/deployment.apps/web.yaml
+    +++ b/web/deployment.apps/web.yaml
+    … 12 lines omitted …
+    -        image: acme/web:v1
+    +        image: acme/web:v2
+
+*Minor* diffs, which change only version labels, comments or formatting, are never shown.
+
+All sizes are in characters. `room` is the space that is left for several parts, and a *length* is that of one part.
 """
 
 import re
@@ -24,11 +33,11 @@ from nyl.report.markdown.variants import shortened
 from nyl.units.outcomes import ChangedFile, PlanSection, ResourceAction, SectionKind
 
 _USUAL_DIFF = 4_000
-"""In characters. Each object's diff gets this much before the diffs of definitions get any."""
+"""Each object's diff gets this much before the diffs of definitions get any."""
 _SHORTEST_DIFF = 1_500
-"""In characters. A shorter excerpt would show little more than the object's name and labels."""
+"""A shorter excerpt would show little more than the object's name and labels."""
 _LONG_WORKLOAD = 12_000
-"""In characters. Beyond this, a workload's diff gets no more than the other diffs."""
+"""Beyond this, a workload's diff gets no more than the other diffs."""
 _LONG_LINE = re.compile(r"^(.{200}).{200,}", re.MULTILINE)
 """A line of 400 characters or more, such as a dashboard's JSON. A shortened plan shows only the first 200."""
 _HEADER = re.compile(r"--- (?:a/(?P<old>.*)|/dev/null)\n\+\+\+ (?:b/(?P<new>.*)|/dev/null)\n")
@@ -45,6 +54,7 @@ class SectionedPlan(Struct, frozen=True):
     summary: str
     workloads: tuple[str, ...]
     objects: tuple[str, ...]
+    """The diffs of the objects that are neither workloads nor definitions."""
     definitions: tuple[str, ...]
     has_minor_diffs: bool
     """Whether the plan has minor diffs. The summary gives their number."""
@@ -99,12 +109,12 @@ class SectionedPlan(Struct, frozen=True):
         parts = [self.summary, *self.workloads, *self.objects, *self.definitions, self.other_files]
         if most is None or _length(parts) <= most:
             return "".join(parts)
-        # The summary and the list of files each leave room for the images and for one diff. However many images change,
-        # the summary may use half of the space, and the list a tenth.
         room_after_images = most - self.images_length
+        # The summary leaves room for the images and one diff, but may always use half of the space.
         summary_limit = max(most // 2, room_after_images - _USUAL_DIFF)
         summary = _shortened_part(self.summary, summary_limit)
         room_after_summary = room_after_images - len(summary)
+        # The list of files leaves room for the images and one short diff, but may always use a tenth.
         files_limit = max(most // 10, room_after_summary - _SHORTEST_DIFF)
         other_files = _shortened_part(self.other_files, files_limit)
         diffs = self._shortened_diffs(most - len(summary) - len(other_files))
@@ -182,7 +192,7 @@ def _fit_workloads(diffs: Sequence[str], room: int, max_length: int) -> list[str
 
 
 def _workload_excerpt(diff: str, other_characters: int) -> str:
-    """Keep a diff's header, its changed images, and `other_characters` characters of other lines."""
+    """Keep a diff's header, its changed images, and as many other lines as fit in `other_characters`."""
     old_name, new_name, *lines = diff.rstrip("\n").split("\n")
     kept = {index for index, line in enumerate(lines) if _IMAGE_FIELD.match(line) or _IMAGE_REFERENCE.match(line)}
     for index, line in enumerate(lines):
@@ -229,7 +239,7 @@ def _fit_equally(diffs: Sequence[str], room: int, max_length: int | None = None)
 
 
 def _equal_share(lengths: Sequence[int], room: int) -> int:
-    """Return the greatest length to which the diffs can be cut so that together they fit in `room`."""
+    """Return the greatest length to which texts can be cut to fit in `room`: 45 for `[10, 60, 80]` and 100."""
     remaining = len(lengths)
     for length in sorted(lengths):
         share = room // remaining

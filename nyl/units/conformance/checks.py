@@ -72,7 +72,7 @@ def check_interruptions(
 ) -> list[str]:
     """Inject faults into the driver's tool calls, and report wrong outcomes and failed recoveries.
 
-    `tried` selects the combinations to test. It receives a step's name and a fault, such as a timeout.
+    `tried(step_name, fault)` returns whether to test that combination, such as a timeout during `execute`.
     """
     with trial.copied() as sandbox:
         outcome, _ = sandbox.run(lambda context: execute(driver, unit, context))
@@ -106,7 +106,7 @@ def _inject_faults(
             if fault is ToolFault.MISSING and program in tested_programs:
                 continue  # An earlier call has already tested that this program cannot be started.
             with open_sandbox() as sandbox:
-                trace = sandbox.with_mishap(step.ask, fault, call_number)
+                trace = sandbox.with_mishap(step.ask, fault, call_number)  # Runs the step with the fault.
                 if trace.tool is None:
                     return problems  # The step makes fewer calls, so all of them have been tested.
                 errors = _check_response(test, step, trace, sandbox)
@@ -195,7 +195,10 @@ def _open_sandbox(test: _InterruptionTest, step: TrialStep) -> Iterator[Trial]:
 
 
 def planning_problems(driver: Plans, unit: ResolvedUnit, trial: Trial) -> list[str]:
-    """Plan a unit, execute it with an approval for a different change, and return the problems found."""
+    """Return the problems of a unit's plan.
+
+    The unit is planned in a cancelled run, planned normally, and then executed with an approval for another change.
+    """
     no_receipt = ReceiptFacts()
 
     def run_plan(context: UnitContext) -> PlanOutcome:

@@ -3,10 +3,10 @@
 One Argo CD Application in the tree, the *catalog*, manages the others, its *children*. A preview's tree is a *copy* of
 another target's, and has an ApplicationSet instead of a catalog. A teardown has two phases, with a wait in between:
 
-1. `_remove_applications` pushes a commit that deletes the children's files, so Argo CD deletes their workloads.
-2. `_poll` checks whether the wait is over. `spec.teardownWait` selects whether nyl waits for `--confirm-removed`,
-   for a delay, or until it observes that the cluster no longer has the Applications.
-3. `_remove_tree` pushes a commit that deletes the other files.
+* Phase one, `_remove_applications`, pushes a commit that deletes the children's files. Argo CD deletes their workloads.
+* `_poll` checks whether the wait is over. `spec.teardownWait` selects whether nyl waits for `--confirm-removed`,
+  for a delay, or until it observes that the cluster no longer has the Applications.
+* Phase two, `_remove_tree`, pushes a commit that deletes the other files.
 
 The wait can span several runs. `tear_down` returns `Waiting`, and nyl's engine stores its progress and passes it to the
 next call as `order.progress`. `plan_teardown` describes both phases without changing anything.
@@ -83,7 +83,7 @@ _HOLD_CHECK_SECONDS = 5
 def tear_down(
     unit: ResolvedUnit, context: ExecutionContext, receipt: ReceiptFacts, order: TeardownOrder
 ) -> TeardownOutcome:
-    """Start or resume a teardown. Failures have no effect; a push that may have succeeded yields Uncertain."""
+    """Start or resume a teardown. Return Failed only if nothing was pushed, and Uncertain if that is unknown."""
     outcome = _tear_down(unit, context, receipt, order)
     if isinstance(outcome, Failed):
         return replace(outcome, started=False)  # This call removed no file.
@@ -147,7 +147,7 @@ class _Teardown:
     def outcome(self, wait: Wait | None) -> TeardownOutcome:
         """Do the next step. `wait` is None before phase one. Raises NylError only if nothing was pushed."""
         self._check_preview_location()
-        ended_by_operator = over_by_order(wait, self._order)
+        ended_by_operator = over_by_order(wait, self._order)  # with `--confirm-removed` or `--allow-incomplete`
         if ended_by_operator is None:
             if wait is None:
                 return self._update_branch(self._remove_applications)
@@ -155,6 +155,7 @@ class _Teardown:
             return self._run_phase_two(polled) if isinstance(polled, Over) else polled
         if self._order.confirm_removed:
             return self._run_phase_two(ended_by_operator)
+        # `--allow-incomplete` goes straight to phase two. If the wait is over anyway, report that it ended normally.
         if wait is None:
             return self._run_phase_two(ended_by_operator, expects_tree=True)
         polled = self._poll(wait)
@@ -163,7 +164,7 @@ class _Teardown:
     def tree(self, *, expects_tree: bool) -> CurrentTree | Failed | Removed:
         """Read the tree from the branch's head, or return the outcome if the unit owns none. Raises NylError.
 
-        Unless `after_phase_one`, a missing tree is an incomplete teardown, because its workloads may still run.
+        Pass `expects_tree` while the workloads may still run. A missing tree is then not a complete teardown.
         """
         target = declared_target(self._source.project, self._unit.spec["target"])
         published = self._source.open_publication(target.publication)
@@ -183,7 +184,7 @@ class _Teardown:
             return retry_branch_races(step, self._source.clock.sleep)
 
     def _remove_applications(self) -> TeardownOutcome:
-        """Run phase one, and start the wait."""
+        """Run phase one if the teardown is approved and safe."""
         tree = self.tree(expects_tree=True)
         if isinstance(tree, Failed | Removed):
             return tree
@@ -202,12 +203,13 @@ class _Teardown:
         return self._push_and_start_wait(tree)
 
     def _push_and_start_wait(self, tree: CurrentTree) -> TeardownOutcome:
+        """Remove the children from the branch and return `Waiting`, or run phase two if there is nothing to await."""
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
         # Even without children, the catalog or the ApplicationSet may manage Applications that left the branch earlier.
         watches_parent = observes and _has_catalog_or_application_set(tree)
         awaited = _awaited_applications(tree)
-        # `former_children` is None if the receipt's commit is unavailable. Then there may have been Applications.
+        # `former_children` are those at the receipt's commit. None means that they are unknown, so nyl must wait.
         if not awaited and tree.former_children is not None and not watches_parent:
             return self._remove_tree(Over("there were no Applications to wait for"), expects_tree=False)
 
@@ -245,8 +247,8 @@ class _Teardown:
         ended_in_earlier_call = bool(wait.confirmed)
         if ended_in_earlier_call or time.monotonic() - began < _HOLD_CHECK_SECONDS:
             return result
-        # The wait is over, but an operator may have put a hold on the unit during the observation. Store the result
-        # in `confirmed`, so that the engine checks for a hold and the next call starts phase two immediately.
+        # The wait is over, but an operator may have put a hold on the unit during the observation. Record why the
+        # wait ended and return, so that the engine checks for a hold. The next call starts phase two immediately.
         end_reason = result.confirmed
         return Waiting(end_reason, replace(wait, confirmed=end_reason).progress, again=True)
 
@@ -324,6 +326,7 @@ class _Teardown:
         return command("teardown", self._unit.environment, unit=self._unit.name, confirm_removed=True)
 
     def _commit_time(self) -> Instant:
+        """Return the current time in whole seconds, as a new commit would record it."""
         return Instant(self._source.committer().seconds * 1_000_000_000)
 
 

@@ -48,8 +48,11 @@ def unit_directories(tree: SourceTree, files: Sequence[str]) -> list[str]:
         if has_terraform_files:
             return True
         if config.path in included:
+            # An included file is usually shared settings. But if `dev/clone` includes the file of `dev/base`, any
+            # `run --all` that finds `dev/clone` also runs `dev/base`.
             return config.path in included_by_sibling and _has_source(config)
         if config.directory in parents_of_configs:
+            # For example, `live/terragrunt.hcl` above `live/app/terragrunt.hcl` may hold only settings.
             return bool(config.includes) or _has_source(config)
         return True
 
@@ -62,6 +65,7 @@ def _has_source(config: TerragruntConfig) -> bool:
 
 
 def _in_sibling_directories(file: str, other: str) -> bool:
+    """Return True for `dev/a/x.hcl` and `dev/b/y.hcl`. A file in the repository root has no `parents[1]`."""
     return PurePosixPath(file).parents[1:2] == PurePosixPath(other).parents[1:2]
 
 
@@ -85,8 +89,8 @@ def stack_units(tree: SourceTree, files: Sequence[str]) -> list[StackUnit]:
 def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: Collection[str]) -> list[str]:
     """Return the directories that a stack file generates, except `declared`, for which nyl already has a unit."""
     undeclared = {unit.directory for unit in units if stack_file in unit.stack_files}.difference(declared)
-    # For some blocks, only a parent of the directory is known. A nyl unit under that parent counts for such a block,
-    # unless it matches another block exactly.
+    # For a remote stack, only a parent such as `.terragrunt-stack/eu` is known. A nyl unit in
+    # `.terragrunt-stack/eu/vpc` then covers it, unless that directory is exactly the one of another block.
     unmatched_units = [PurePosixPath(path) for path in set(declared) - {unit.directory for unit in units}]
     return sorted(
         directory for directory in undeclared if not any(path.is_relative_to(directory) for path in unmatched_units)
@@ -94,7 +98,10 @@ def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: C
 
 
 def wrapped_directories(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
-    """Yield the directory of each local module or template that Terragrunt runs, or None if it is not in the tree."""
+    """Yield the directory of each local module or template that Terragrunt runs.
+
+    A source that does not resolve to a path in the repository yields None, which matches no directory.
+    """
     for config in _configs(tree, files):
         yield from _local_directories(tree, config.sources)
     yield from _stack_templates(tree, files)
@@ -116,6 +123,7 @@ def _stack(tree: SourceTree, directory: str) -> TerragruntConfig:
 
 
 def _unset_variable(_name: str, default: Value) -> Value:
+    """Evaluate Terragrunt's `get_env(name, default)` as if the variable were not set."""
     return default
 
 
@@ -172,7 +180,7 @@ def _sources(file: HclBlock) -> list[Expression]:
 
 
 def _literals(expression: Expression) -> Iterator[str]:
-    kind, detail, *operands = expression
+    kind, detail, *operands = expression  # such as `("literal", "a/b")`
     if kind == "literal" and isinstance(detail, str):
         yield detail
     for operand in operands:
