@@ -184,7 +184,8 @@ def changed_blobs(
     # Each pair's first commit is followed by two fields per file: `:100644 100644 OLD_ID NEW_ID M`, and the path.
     for field in fields:
         if not field.startswith(b":"):
-            blobs = changes[field.decode()] = []
+            blobs = []
+            changes[field.decode()] = blobs
             continue
         path = os.fsdecode(next(fields))
         if path.endswith(suffixes):
@@ -298,7 +299,8 @@ def search_history(
             return False
         if outcome is CommitFetch.REJECTED and refs:
             remote.fetch_depth(FULL_DEPTH, *refs)
-        requested_frontier = tip_frontier if wanted >= tip_frontier.keys() else {}
+        requested_whole_frontier = wanted >= tip_frontier.keys()
+        requested_frontier = tip_frontier if requested_whole_frontier else {}
 
 
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
@@ -392,10 +394,10 @@ def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] =
     for depth in _DEPTHS:
         if _is_local_ancestor(repository, commit, [tip]):
             return
-        tip_frontier = _frontier(repository, [tip], excluded=[commit])
+        tip_frontier = _clone_frontier(repository, [tip], excluded=[commit])
         if not tip_frontier:
             return
-        commit_frontier = _frontier(repository, [commit], excluded=[tip])
+        commit_frontier = _clone_frontier(repository, [commit], excluded=[tip])
         if _deepen(remote, _newest(tip_frontier, commit_frontier, depth), depth):
             continue
         if not _deepen(remote, tip_frontier, depth, fallback=refs):
@@ -411,7 +413,7 @@ def fetch_nearby(remote: RefStore, commit: str, local: Collection[str]) -> None:
     repository = remote.repository
     if not (local and repository.is_shallow) or repository.resolve(commit) is not None:
         return
-    if remote.request_commits({commit, *_frontier(repository, local)}, _NEARBY_DEPTH) is CommitFetch.FETCHED:
+    if remote.request_commits({commit, *_clone_frontier(repository, local)}, _NEARBY_DEPTH) is CommitFetch.FETCHED:
         search_history(remote, commit, local, refs=())  # Records the commits in between.
 
 
@@ -435,7 +437,7 @@ def last_change(remote: RefStore, tip: str, path: str) -> str | None:
     for _ in deepening(remote, tip):
         commit = repository.checked("rev-list", "-1", tip, "--", f":(top,literal){path}").decode().strip()
         # At a shallow boundary, every file appears to be new.
-        if commit not in _frontier(repository, [tip]):
+        if commit not in _clone_frontier(repository, [tip]):
             return commit or None
     return None
 
@@ -447,7 +449,7 @@ def deepening(remote: RefStore, commit: str) -> Iterator[None]:
     """
     yield
     for depth in _DEPTHS:
-        if not _deepen(remote, _frontier(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
+        if not _deepen(remote, _clone_frontier(remote.repository, [commit]), depth, _BRANCHES_AND_TAGS):
             return
         yield
 
@@ -467,7 +469,8 @@ def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> 
     # Git may not find the merge base in a shallow clone. So copy the commits, with `base` as the parent of both sides.
     revisions = (f"{commit}^{{tree}}" for commit in (base, ours, theirs))
     base_tree, *trees = repository.checked("rev-parse", *revisions).decode().split()
-    _, *sides = writer.write([_temporary_commit(base_tree), *(_temporary_commit(tree, Earlier(0)) for tree in trees)])
+    base_copy = Earlier(0)
+    _, *sides = writer.write([_temporary_commit(base_tree), *(_temporary_commit(tree, base_copy) for tree in trees)])
     merged = repository.git("merge-tree", "--write-tree", *sides)
     if merged.code != 0:
         return None
@@ -484,7 +487,7 @@ def _temporary_commit(tree: str, *parents: str | Earlier) -> CommitSpec:
     return CommitSpec(b"nyl: preview merge\n", _AUTHOR, 0, parents, tree=tree, is_temporary=True)
 
 
-def _frontier(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
+def _clone_frontier(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
     """Map the commits with hidden parents to their timestamps, in the history of `tips` but not of `excluded`."""
     shallow = boundary(repository)
     entries = map(str.split, _rev_list(repository, tips, excluded, "--timestamp") if shallow else ())
@@ -531,7 +534,9 @@ def _newest(tip_frontier: Mapping[str, int], commit_frontier: Mapping[str, int],
     """
     since = 0
     if commit_frontier and _DEPTHS[0] < depth < FULL_DEPTH:
-        since = max(min(commit_frontier.values()), min(tip_frontier.values()))
+        commit_side_reached = min(commit_frontier.values())
+        tip_side_reached = min(tip_frontier.values())
+        since = max(commit_side_reached, tip_side_reached)
     return {oid for oid, time in {**tip_frontier, **commit_frontier}.items() if time >= since}
 
 

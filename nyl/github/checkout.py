@@ -79,7 +79,7 @@ def check_base(workspace: Workspace, request: PullRequest, head: CommitFacts, ma
         raise _base_deleted(request)
     if _is_up_to_date(workspace, remote, request, head, tip):
         return tip
-    base = _merged_base(remote, request, head, tip)
+    base = _base_of_test_merge(remote, request, head, tip)
     merge = merge_commits(workspace.repository, base, tip, head.commit) if base and may_merge else None
     if merge is None:
         raise _behind(request, head, tip)
@@ -140,7 +140,7 @@ def _is_up_to_date(
     # `watch` adds the branch to the next fetch, and `has_commit` fetches a commit if it is missing.
     remote.watch([f"refs/heads/{request.base_ref}"])
     remote.has_commit(tip)
-    if base := _merged_base(remote, request, head, tip):
+    if base := _base_of_test_merge(remote, request, head, tip):
         remote.has_commit(base)
         return _project_tree(workspace, base) == _project_tree(workspace, tip)
     # In a full clone, `is_ancestor` was conclusive. A shallow clone may find the tip after fetching more history.
@@ -148,7 +148,7 @@ def _is_up_to_date(
     return repository.is_shallow and bool(search_history(remote.refs, tip, [head.commit], [pull]))
 
 
-def _merged_base(remote: SourceRemote, request: PullRequest, head: CommitFacts, tip: str) -> str | None:
+def _base_of_test_merge(remote: SourceRemote, request: PullRequest, head: CommitFacts, tip: str) -> str | None:
     """Return the base commit of a test merge, or None if HEAD is the pull request's head."""
     if head.commit == request.head_sha:
         return None

@@ -146,7 +146,7 @@ class _Tracker:
         self._name = repository
         self._repository = github.repository(repository)
         self._report = report
-        self._write = Asked(f"write an issue in {repository}", "issues: write")
+        self._write_request = Asked(f"write an issue in {repository}", "issues: write")
 
     def own_issues(self) -> list[OpenIssue]:
         """List the account's open issues with the key, oldest first. The search API is avoided: its index lags."""
@@ -171,7 +171,9 @@ class _Tracker:
         retried = False
         while True:
             try:
-                return self._github.send(self._write, lambda: self._repository.create_issue(title, body).html_url)
+                return self._github.send(
+                    self._write_request, lambda: self._repository.create_issue(title, body).html_url
+                )
             except NoClearAnswer:
                 self._github.wait(_SETTLING_SECONDS)
                 if issues := self.own_issues():
@@ -185,9 +187,9 @@ class _Tracker:
         issue = self._repository.get_issue(edit.number)
         # If the comment fails, the marker is still unchanged, so the next run sends the notification.
         if edit.comment is not None:
-            self._github.send(self._write, partial(issue.create_comment, edit.comment))
+            self._github.send(self._write_request, partial(issue.create_comment, edit.comment))
         change = partial(issue.edit, state="closed") if edit.body is None else partial(issue.edit, body=edit.body)
-        self._github.ask(self._write, change)
+        self._github.ask(self._write_request, change)
 
     @cached_property
     def _viewer(self) -> str:

@@ -64,9 +64,8 @@ class Watch:
             # Expect the next number. inotify returns -1 on failure, and an earlier number if it already has the file.
             if descriptor != _watch_counts[self._handle]:
                 return False
-        self._compressed_paths = zlib.compress(
-            zlib.decompress(self._compressed_paths) + os.fsencode("\0" + "\0".join(paths)), level=1
-        )
+        all_paths = zlib.decompress(self._compressed_paths) + os.fsencode("\0" + "\0".join(paths))
+        self._compressed_paths = zlib.compress(all_paths, level=1)
         return True
 
     def changes(self) -> dict[str, bool] | None:
@@ -83,7 +82,8 @@ class Watch:
         watched = self._paths_by_descriptor()
         changed = {watched[descriptor] + name for descriptor, _, name in events}
         known = set(watched)
-        if any(_is_folder(path) or f"{path}/" in known for path in changed):
+        has_changed_folder = any(_is_folder(path) or f"{path}/" in known for path in changed)
+        if has_changed_folder:
             return None
         return {path: path in known for path in changed}
 

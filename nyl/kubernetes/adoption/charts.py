@@ -162,7 +162,9 @@ def _values_files(
         problem = f"{path} was copied from {repository.url}."
         draft.reviews.append(ReviewNote(problem, "update the copy when that file changes"))
         yield _ValuesFile(draft.add_file(posixpath.basename(path), content), content)
-    elif repository.tree.entry(path) or not (source.helm and source.helm.ignore_missing_value_files):
+    elif not repository.tree.entry(path) and source.helm and source.helm.ignore_missing_value_files:
+        return
+    else:
         raise NotConvertible(f"The values file {path} is not a regular file in {repository.url}.")
 
 
@@ -203,8 +205,10 @@ def _set_parameter(
     """
     keys = _keys(name)
     file_values: Any = {}
-    if any(isinstance(key, int) for key in keys):
-        if not is_chart_in_git and any(file.path.startswith("$chart/") for file in files):
+    changes_list_item = any(isinstance(key, int) for key in keys)
+    if changes_list_item:
+        has_unread_file = not is_chart_in_git and any(file.path.startswith("$chart/") for file in files)
+        if has_unread_file:
             fix = "set the whole list in `helm.valuesObject`"
             raise NotConvertible(f"The parameter {name} may change a list in one of the chart's values files.", fix)
         for file in files:

@@ -120,7 +120,8 @@ def _merge_patch(value: Any, patch: Any) -> Any:
         return patch
     base = value if isinstance(value, dict) else {}
     merged = {**base, **{key: _merge_patch(base.get(key), item) for key, item in patch.items()}}
-    return {key: item for key, item in merged.items() if patch.get(key, True) is not None}
+    removed = {key for key, item in patch.items() if item is None}
+    return {key: item for key, item in merged.items() if key not in removed}
 
 
 def _add_directory(draft: Draft, directory: str, options: DirectoryOptions, checkout: Checkout) -> None:

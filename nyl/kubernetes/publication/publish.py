@@ -227,8 +227,12 @@ def _abandoned_trees(tree: RenderedTree, published: PublishedFolder, declaration
             if index.target != tree.target.name and index.target in declarations.targets:
                 continue
             # Unless the project declares an ArgoCDInstance, each Cluster runs a separate Argo CD.
-            has_own_argocd = index.cluster in declarations.clusters and not declarations.argocd_instances
-            if index.cluster == tree.cluster.name or not has_own_argocd:
+            may_share_argocd = (
+                index.cluster == tree.cluster.name
+                or index.cluster not in declarations.clusters
+                or bool(declarations.argocd_instances)
+            )
+            if may_share_argocd:
                 yield TreeFiles.published(other)
 
 

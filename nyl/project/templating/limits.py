@@ -32,7 +32,7 @@ _MAX_BITS = 4_096
 """The maximum size of an integer."""
 MAX_STEPS = 200_000
 """The maximum number of steps per rendering."""
-_MAX_ALLOCATED = 512 * 1024 * 1024
+_MAX_ALLOCATED_BYTES = 512 * 1024 * 1024
 
 # The amount of data that costs one extra step, when it is scanned as an input or returned as a result.
 _SCANNED_VALUES_PER_STEP = 16
@@ -126,7 +126,8 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         if isinstance(subject, str | bytes | int):
             if method.__name__ == "join":
                 # Estimating the size would consume an iterator before `join` reads it.
-                args = arguments = self._materialize(args)
+                args = tuple(map(self._materialize, args))
+                arguments = args
             _check_growth(method.__name__, subject, arguments)
         return self._charge_result(super().call(context, obj, *args, **kwargs))
 
@@ -151,8 +152,8 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
     def allocate(self, value: Any) -> None:
         """Count a computed value's memory. Raises TemplateLimitExceeded."""
         self.allocated += sys.getsizeof(value)
-        if self.allocated > _MAX_ALLOCATED:
-            raise TemplateLimitExceeded(f"rendering computes more than {_MAX_ALLOCATED >> 20} MiB of values")
+        if self.allocated > _MAX_ALLOCATED_BYTES:
+            raise TemplateLimitExceeded(f"rendering computes more than {_MAX_ALLOCATED_BYTES >> 20} MiB of values")
 
     def _concatenate(self, parts: Iterable[str]) -> str:
         chunks = []
@@ -197,7 +198,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         return bounded
 
     def _join(self, values: Iterable[Any], separator: str = "", attribute: str | int | None = None) -> str:
-        items = self._materialize((values,))[0]
+        items = self._materialize(values)
         if attribute is not None:
             items = [self.getitem(item, attribute) for item in items]
         self._charge_inputs((items,))
@@ -205,11 +206,9 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         _check_growth("join", str(separator), (texts,))
         return str(self._charge_result(str(separator).join(texts)))
 
-    def _materialize(self, values: tuple[Any, ...]) -> tuple[Any, ...]:
-        """Convert iterators to lists, counting each item."""
-        return tuple(
-            list(map(self._count_item, value)) if isinstance(value, Iterator | range) else value for value in values
-        )
+    def _materialize(self, value: Any) -> Any:
+        """Convert an iterator or range to a list, counting each item."""
+        return list(map(self._count_item, value)) if isinstance(value, Iterator | range) else value
 
     def _count_loop(self, values: Iterable[Any]) -> Iterable[Any]:
         if isinstance(values, range) and len(values) > self._step_limit:
@@ -318,17 +317,18 @@ def _check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None
     `str.format`.
     """
     if function in _SIZED_BY_ARGUMENT:
-        _check_arguments(arguments)
+        _check_widths(arguments)
     estimate = _ESTIMATORS.get(function)
     if estimate is None:
         return
-    if estimate is not _tojson_indentation_size:
+    estimates_from_text = estimate is not _tojson_indentation_size
+    if estimates_from_text:
         subject = _text(subject)
     if estimate(subject, list(arguments)) > MAX_SIZE:
         raise _too_large()
 
 
-def _check_arguments(values: Iterable[Any]) -> None:
+def _check_widths(values: Iterable[Any]) -> None:
     """Raise TemplateLimitExceeded for a width or count larger than MAX_SIZE."""
     for value in values:
         if isinstance(value, int) and not isinstance(value, bool) and abs(value) > MAX_SIZE:

@@ -77,7 +77,8 @@ def leaving_block(outcome: Outcome, kind: ReportKind, *others: Outcome) -> Block
     opening = _leaving_opening(rows, count, kind, environments_of(outcomes))
     has_few_reasons = _has_few_reasons(rows)
     items = _short_form(opening, rows, "\n> - ", with_reasons=has_few_reasons)
-    if has_few_reasons and len(rows) > _MAX_ALERT_LINES:
+    groups_by_reason = has_few_reasons and len(rows) > _MAX_ALERT_LINES
+    if groups_by_reason:
         full = "".join(_texts(items))
     else:
         bullets = [f"\n> - {row.label}: **{verdict_words(row.unit)}**{_explanation(row.unit)}" for row in rows]
@@ -116,7 +117,7 @@ def unchanged_block(outcome: Outcome, *others: Outcome) -> Block | None:
         body = "\n\n".join(f"{verdict} ({len(group)}): {_first_names(group)}" for verdict, group in groups)
     title = ", ".join(counted(number, f"{word} unit") for word, number in unchanged_counts(units).items())
     text = folded(title, body)
-    return Block(Rank.UNCHANGED, lambda: text, Part.UNCHANGED, len(units))
+    return Block(Rank.UNCHANGED, render=lambda: text, tells=Part.UNCHANGED, times=len(units))
 
 
 def reported_reason(unit: UnitReport) -> str:
@@ -241,13 +242,13 @@ def _short_form(opening: str, rows: Sequence[SharedUnit], bullet: str, *, with_r
     """Return one item per row. Joined, the items are `opening` and a list like the one in the module's docstring."""
     items: list[_Item] = []
     for heading, members in _bullet_groups(rows, with_reasons=with_reasons):
-        before = f"{bullet}{heading}: "
+        prefix = f"{bullet}{heading}: "
         if not items:
             # The opening belongs to the first item, so that it never appears without a name.
-            before = (opening + before).lstrip("\n")
+            prefix = (opening + prefix).lstrip("\n")
         for row in members:
-            items.append(_Item(row, before + _short_name(row)))
-            before = ", "
+            items.append(_Item(row, prefix + _short_name(row)))
+            prefix = ", "
     return items
 
 

@@ -33,19 +33,17 @@ from nyl.units.outcomes import ResourceAction, ResourceChange, ResourceValues
 
 Changes = dict[str, tuple[str, str]]
 """Unit -> a summary of its change, and a short digest of it."""
+PlanRecord = dict[str, Changes]
+"""Changes by environment."""
 _PLAN_LINE = re.compile(r"<!-- nyl:plan v1 ([\w+/=]+) -->")
 _ALL_UNITS = "*"
 """The only key in an environment's `Changes` if the plan was too large to record unit by unit."""
 _NO_CHANGE = ("no change", "")
 _MAX_ROWS = 15
 _LONGEST_CELL = 90
+
 _SHOWN_LINE = re.compile(r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)")
 """Only the end of a comment counts, because the plans above it contain arbitrary text."""
-
-PlanRecord = dict[str, Changes]
-"""Changes by environment."""
-
-
 Displayed = tuple[str, str, ShownUnit]
 """An environment, a unit and the changes that one block displays for it."""
 
@@ -64,7 +62,8 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
         targets = replacement_targets(unit.resources or (), unit.resource_values)
         if unit.forecast is None:
             return cls(unit.execution_key, targets)
-        if unit.forecast.provisional_values or not unit.resource_values:
+        knows_new_values = not unit.forecast.provisional_values and bool(unit.resource_values)
+        if not knows_new_values:
             return cls(unit.inputs_digest, targets)
         return cls(unit.forecast.execution_key, targets)
 
@@ -114,7 +113,9 @@ def plan_record(document: Mapping[str, Any]) -> PlanRecord:
         if not was_planned:
             continue
         units = section["units"]
-        record[environment] = {name: _change(unit) for name, unit in units.items() if unit["action"] != Action.NONE}
+        record[environment] = {
+            name: _summary_and_digest(unit) for name, unit in units.items() if unit["action"] != Action.NONE
+        }
     return record
 
 
@@ -158,15 +159,15 @@ def own_changes(current: PlanRecord, reviewed: PlanRecord, others: Sequence[Plan
     result: PlanRecord = {}
     for environment, changes in current.items():
         own = reviewed.get(environment, {})
-        foreign: set[str] = set()
+        only_in_others: set[str] = set()
         for other in others:
-            foreign |= other.get(environment, {}).keys() - own.keys()
+            only_in_others |= other.get(environment, {}).keys() - own.keys()
         if own == _as_one_entry(changes):  # its record of a large plan matches the whole push
             result[environment] = changes
-        elif _ALL_UNITS in foreign:  # a record of a large plan may cover any unit
+        elif _ALL_UNITS in only_in_others:  # a record of a large plan may cover any unit
             result[environment] = {unit: change for unit, change in changes.items() if unit in own}
         else:
-            result[environment] = {unit: change for unit, change in changes.items() if unit not in foreign}
+            result[environment] = {unit: change for unit, change in changes.items() if unit not in only_in_others}
     return result
 
 
@@ -182,7 +183,7 @@ def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str
     """Return the text that ends the comment, or '' if it displays no destructive change."""
     sections = {section.environment: section for section in report.environments}
     environments = {}
-    for name, units in _merged(displayed).items():
+    for name, units in _displayed_by_environment(displayed).items():
         # If only a promotion deploys the environment, the merge approves no changes in it. That must remain so even if
         # the environment is later set to follow the branch.
         if not sections[name].awaits_promotion:
@@ -218,11 +219,11 @@ def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, Shown
         if row.pending is None:
             continue
         shown = displayed[row.unit]
-        at_base = set(row.pending.resources)
-        caused = tuple(change for change in shown.resources if change not in at_base)
-        pending = tuple(change for change in shown.resources if change in at_base)
+        planned_on_base = set(row.pending.resources)
+        caused = tuple(change for change in shown.resources if change not in planned_on_base)
+        inherited = tuple(change for change in shown.resources if change in planned_on_base)
         units[row.unit] = replace(shown, resources=caused)
-        pending_destructions[row.unit] = replace(row.pending, resources=pending)
+        pending_destructions[row.unit] = replace(row.pending, resources=inherited)
     on_base = tuple(row.unit for row in rows if row.on_base)
     uncompared = tuple(row.unit for row in rows if row.is_uncompared)
     return ShownEnvironment(
@@ -255,7 +256,7 @@ def _difference_rows(environment: str, before: Changes | None, after: Changes) -
         yield [code(clipped(cell, _LONGEST_CELL)) for cell in cells]
 
 
-def _merged(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
+def _displayed_by_environment(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
     """Combine the destructive changes that several blocks display, by environment and unit."""
     merged: dict[str, dict[str, ShownUnit]] = {}
     for environment, unit, shown in displayed:
@@ -266,7 +267,7 @@ def _merged(displayed: Iterable[Displayed]) -> dict[str, dict[str, ShownUnit]]:
     return merged
 
 
-def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
+def _summary_and_digest(unit: Mapping[str, Any]) -> tuple[str, str]:
     """Return the summary and the digest of a unit in a plan's JSON."""
     counts = Counter(resource["action"] for resource in unit.get("resources", ()))
     action = "provisional" if "preview" in unit else unit["action"]
@@ -274,7 +275,7 @@ def _change(unit: Mapping[str, Any]) -> tuple[str, str]:
     resources = unit.get("resources")
     if resources:
         resources = [_without_routine_flag(resource) for resource in resources]
-    return summary, _short_digest([*_identity(unit), resources])
+    return summary, _short_digest([*_identifying_digests(unit), resources])
 
 
 def _without_routine_flag(resource: Mapping[str, Any]) -> dict[str, Any]:
@@ -282,25 +283,25 @@ def _without_routine_flag(resource: Mapping[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in resource.items() if key != "routine"}
 
 
-def _identity(unit: Mapping[str, Any]) -> list[str | None]:
+def _identifying_digests(unit: Mapping[str, Any]) -> list[str | None]:
     """Return the digests that distinguish two plans of a unit.
 
     The digests of its inputs are a last resort. Any other merge to the unit changes them, so an identical plan would be
     reported as different.
     """
-    with_inputs = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
+    change_and_input_digests = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
     # The change digest of a KubernetesPublication does not cover the content of a removed manifest. If that is a
     # volume, the content matters, because its `Prune=false` protects the data.
     removes_volume = any("volume" in resource for resource in unit.get("resources", ()))
     if removes_volume:
-        return with_inputs
+        return change_and_input_digests
     if "changeDigest" in unit:
         return [unit["changeDigest"]]
     # A KubernetesPublication that waits for an image has no change digest yet, but its provisional plan has the values
     # of the objects that it writes.
     if unit.get("kind") == PUBLICATION_KIND and "resourceValues" in unit:
         return [digest(unit["resourceValues"])]
-    return with_inputs
+    return change_and_input_digests
 
 
 def _short_digest(value: object) -> str:

@@ -93,14 +93,12 @@ class CompletionCache(Struct, frozen=True, dict=True):
             {fields["carryFileFromWorktree"] for fields in file_inputs if "carryFileFromWorktree" in fields}
         )
         published_paths = sorted({fields["path"] for fields in file_inputs})
-        return digest(
-            [
-                [self._declarations, source.project.folder, source.own_url],
-                [spec["target"], spec.get(RELEASES, {}), spec.get("teardownWait"), target["spec"].get("copyOf")],
-                {path: _file_digest(self._read_from_worktree, path) for path in worktree_paths},
-                {path: _file_digest(self._read_published, path) for path in published_paths},
-            ]
-        )
+        project_inputs = [self._declarations, source.project.folder, source.own_url]
+        target_copied_by_preview = target["spec"].get("copyOf")
+        unit_inputs = [spec["target"], spec.get(RELEASES, {}), spec.get("teardownWait"), target_copied_by_preview]
+        worktree_digests = {path: _file_digest(self._read_from_worktree, path) for path in worktree_paths}
+        published_digests = {path: _file_digest(self._read_published, path) for path in published_paths}
+        return digest([project_inputs, unit_inputs, worktree_digests, published_digests])
 
     def _read_from_worktree(self, path: str) -> bytes | None:
         return self.source.session.carry_files.read(path)
