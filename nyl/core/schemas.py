@@ -130,49 +130,50 @@ def _without_falsely_missing_fields(problems: set[SchemaProblem]) -> set[SchemaP
     return {problem for problem in problems if not (problem.is_missing_field and problem.pointer in mappings)}
 
 
-def _problems_from(error: Any, corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
+def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
     """Translate one error. It can contain several problems, such as one per unknown field."""
     pointer = join("", *error.absolute_path)
     value = error.instance
     schema = error.schema
 
-    def unknown(name: str) -> SchemaProblem:
-        hint = _unknown_hint(corrector().similar_field(name, value[name], schema), schema.get("properties", {}))
+    def unknown_field_problem(name: str) -> SchemaProblem:
+        hint = _unknown_hint(make_corrector().similar_field(name, value[name], schema), schema.get("properties", {}))
         reason = "is not a known field" + (f"; {hint}" if hint else "")
         return SchemaProblem(
             join(pointer, name),
             reason,
-            lambda: corrector().unknown_field(name, value, schema),
+            lambda: make_corrector().unknown_field(name, value, schema),
             is_unknown_field=True,
             hint=hint,
-            has_intended_field=lambda: corrector().intended_field(name, value, schema) is not None,
+            has_intended_field=lambda: make_corrector().intended_field(name, value, schema) is not None,
         )
 
-    def missing(name: str, reason: str) -> SchemaProblem:
+    def missing_field_problem(name: str, reason: str) -> SchemaProblem:
         return SchemaProblem(
             pointer,
             reason,
-            lambda: corrector().missing_field(name, value, _schema_with_fields(error)),
+            lambda: make_corrector().missing_field(name, value, _schema_with_fields(error)),
             is_missing_field=True,
             required_field=name if error.validator == "required" else None,
         )
 
     # For an invalid key, the schema path ends like `propertyNames/pattern`, or has one more keyword in between.
     enclosing_keywords = list(error.absolute_schema_path)[-3:-1]
-    if "propertyNames" in enclosing_keywords and isinstance(value, str):
-        yield SchemaProblem(join(pointer, value), _reason(error), lambda: corrector().wrong_key(value, schema))
+    is_invalid_key = "propertyNames" in enclosing_keywords and isinstance(value, str)
+    if is_invalid_key:
+        yield SchemaProblem(join(pointer, value), _reason(error), lambda: make_corrector().wrong_key(value, schema))
     elif error.validator == "additionalProperties" and error.validator_value is False:
-        yield from map(unknown, _unknown_fields(value, schema))
+        yield from map(unknown_field_problem, _unknown_fields(value, schema))
     elif alternative_errors := _closest_alternative_errors(error):
         for inner in alternative_errors:
-            yield from _problems_from(inner, corrector)
+            yield from _problems_from(inner, make_corrector)
     elif error.validator in ("required", "dependentRequired"):
-        yield from starmap(missing, _missing_fields(error))
+        yield from starmap(missing_field_problem, _missing_fields(error))
     elif error.validator == "type" and isinstance(value, str) and has_no_break_space(value):
         # With a no-break space after the colon, YAML reads `key: value` as one string instead of a mapping.
         yield SchemaProblem(pointer, _reason(error), lambda: NO_BREAK_SPACE.fix)
     else:
-        yield SchemaProblem(pointer, _reason(error), lambda: _fix(error, corrector()))
+        yield SchemaProblem(pointer, _reason(error), lambda: _fix(error, make_corrector()))
 
 
 def _missing_fields(error: Any) -> Iterator[tuple[str, str]]:

@@ -456,17 +456,20 @@ def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mappin
             if summary := view.summary(quieted(report)):
                 view.write(f"\n{summary}")
         return
-    if view.form is not Form.TEXT:
-        return
+    if view.form is Form.TEXT:
+        _log_closing_lines(report, kind, view, environ)
+
+
+def _log_closing_lines(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
     # A suggested command would bypass GitHub's required reviewers. The job summary suggests a workflow instead.
-    may_suggest_commands = "NYL_ACTION_OPERATION" not in environ
+    is_in_github_action = "NYL_ACTION_OPERATION" in environ
     if kind in _UNIT_RESULT_KINDS and view.progress is not ProgressMode.OFF:
-        if may_suggest_commands:
+        if not is_in_github_action:
             _log_rollback_commands(report)
         _log_summary(report)
     elif kind is ReportKind.STATUS:
         _log_rollback_commands(report)
-    elif report.operation == "recover" and may_suggest_commands:
+    elif report.operation == "recover" and not is_in_github_action:
         _log_recovery(report)
 
 

@@ -37,8 +37,8 @@ _SHA256_DIGITS = 64
 
 _BASIC_HEADER = re.compile(r"(?ai)authorization: basic ((?:[a-z\d+/]{4})*(?:[a-z\d+/]{2}[a-z\d+/=]=)?)")
 """Matches `AUTHORIZATION: basic <base64 of user:token>`."""
-_TOKEN = "NYL_GIT_TOKEN"
-_TOKEN_HELPER = f'!f() {{ [ "$1" != get ] || printf "username=x-access-token\\npassword=%s\\n" "${_TOKEN}"; }}; f'
+_TOKEN_VAR = "NYL_GIT_TOKEN"
+_TOKEN_HELPER = f'!f() {{ [ "$1" != get ] || printf "username=x-access-token\\npassword=%s\\n" "${_TOKEN_VAR}"; }}; f'
 """A credential helper that reads the token from the environment, which keeps it out of arguments and files."""
 
 
@@ -153,7 +153,7 @@ def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
         return settings
     environ = project.gateway.variables
     header = f"http.{server}/.extraheader"
-    if not environ.get(_TOKEN):
+    if not environ.get(_TOKEN_VAR):
         job_token_digest = environ.get("NYL_ACTION_JOB_TOKEN_SHA256", "")
 
         def has_job_token(name: str, value: str) -> bool:
@@ -248,8 +248,8 @@ def _token_fix(project: Repository, url: str) -> str | None:
         secret = environ.get(TOKEN_SECRET)
         how = f"run `gh secret set {secret} --app dependabot`" if secret else "pass it with `github.git_token`"
         return f"store a valid read-only token as a Dependabot secret, because this run receives no others; {how}"
-    if environ.get(_TOKEN):
-        return f"check the URL, and that the token in `github.git_token` or {_TOKEN} has access and has not expired"
+    if environ.get(_TOKEN_VAR):
+        return f"check the URL, and that the token in `github.git_token` or {_TOKEN_VAR} has access and has not expired"
     return (
         "check the URL; for a private repository, store a token as a repository secret, set `github.git_token` in "
         "nyl.toml to its name, and run `nyl update github`"

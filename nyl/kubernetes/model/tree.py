@@ -179,11 +179,12 @@ def tree_changes(wanted: DesiredFiles, owned: Mapping[str, str], present: Existi
     """Compare desired and existing files. `owned` maps indexed paths to digests."""
     digests = present.digests
     suspended = (wanted.suspended & owned.keys()) - wanted.files.keys()
-    suspended_files = {path: digests[path] for path in suspended if digests.get(path)}
-    owned_after = {**wanted.files, **suspended_files}
+    existing_suspended = {path: digests[path] for path in suspended if digests.get(path)}
+    owned_after = {**wanted.files, **existing_suspended}
     newly_owned = owned_after.keys() - owned.keys()
     written = {path for path, digest in wanted.files.items() if digests.get(path) != digest}
-    obsolete = owned.keys() - owned_after.keys() - wanted.read_state - suspended
+    kept_state_files = wanted.read_state | suspended
+    obsolete = owned.keys() - owned_after.keys() - kept_state_files
     unowned = [path for path in present.paths if path not in owned and path not in wanted.adopted]
     return TreeChanges(
         files=owned_after,

@@ -118,11 +118,11 @@ class BundleTemplates:
             from nyl.project.templating.jinja import RAW_HINT, TemplateEngine, TemplateRules
 
             # These three phrases appear in the errors of templates.
-            names = "`values`, `cluster`, `target` and the declared `inputs`"
-            where = "`values` of the DeploymentTarget or its Cluster, or declare an input of the Release"
-            hint = f"{RAW_HINT}, or list the file in the Release's `spec.includeRaw`"
+            variables = "`values`, `cluster`, `target` and the declared `inputs`"
+            where_to_define = "`values` of the DeploymentTarget or its Cluster, or declare an input of the Release"
+            raw_hint = f"{RAW_HINT}, or list the file in the Release's `spec.includeRaw`"
             self._engine = TemplateEngine(
-                TemplateRules(where, names, _MOST_CHARACTERS, _MAX_STEPS, KubectlRules(), hint)
+                TemplateRules(where_to_define, variables, _MOST_CHARACTERS, _MAX_STEPS, KubectlRules(), raw_hint)
             )
         if inputs is not None:
             return self._engine.at({**self._context, "inputs": inputs})

@@ -79,14 +79,14 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
         if entry is None:
             insert = _insert_in_flow_mapping if node.flow_style else _insert_in_block_mapping
             return insert(text, node, path[depth:], value)
-        key, node = entry
+        field_key, node = entry
     start = node.start_mark.index
     end = _content_end(text, node)
     if isinstance(value, str):
         quote = node.style if node.style in ("'", '"') else ""
         return f"{text[:start]}{quote}{value}{quote}{text[end:]}"
     if node.flow_style:
-        indent = _indent(text, key.start_mark.index)
+        indent = _indent(text, field_key.start_mark.index)
         items = "".join(f"{indent}{_INDENT_STEP}{line}\n" for line in _list_lines(text, node, end, value))
         return f"{text[:start]}[\n{items}{indent}]{text[end:]}"
     # Replace a block list from its first dash to the end of its last line, which may have a comment.

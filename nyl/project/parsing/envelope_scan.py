@@ -52,18 +52,17 @@ def skipped_documents(data: bytes, file: str, groups: frozenset[str]) -> Iterato
     for document in _unrecognized_documents(data, groups):
         versions, kinds = _versions_and_kinds(document)
         if _is_mistyped(document):
-            kinds = tuple(kind for kind in kinds if kind.lower() in _built_in_kinds())
             cause = UnreadableCause.ENVELOPE
-            problem, fix = _diagnose(document)
-        elif not kinds:
-            continue
-        elif _is_well_formed(document):
+            kinds = tuple(kind for kind in kinds if kind.lower() in _built_in_kinds())
+        elif kinds:
             # Any object of an unknown API group may be the unit of a driver that is not installed.
             cause = UnreadableCause.DRIVER
+        else:
+            continue
+        if cause is UnreadableCause.DRIVER and _is_well_formed(document):
             problem = f"no driver is installed for kind {kinds[0]} of {versions[0]}"
             fix = "install the driver's package, or correct `apiVersion`"
         else:
-            cause = UnreadableCause.DRIVER
             problem, fix = _diagnose(document)
         location = Location(file, document.first_line())
         names, labels = _names_and_labels(document)
@@ -85,7 +84,7 @@ def encoding_problem(data: bytes) -> str | None:
         return problem.reason
     if _SOPS.search(data):
         return "it is encrypted with SOPS"
-    if any(not _YAML_STRUCTURE.search(document.text) for document in split_documents(decode(data, ""))):
+    if any(not _YAML_STRUCTURE.search(document.text) for document in split_documents(decode(data, file=""))):
         return "it is not a YAML or JSON mapping"
     return None
 
@@ -95,8 +94,8 @@ def syntax_problem(data: bytes, before: bytes) -> str | None:
 
     `before` is an earlier content of the file, which discovery could read. Only documents that differ are checked.
     """
-    unchanged = {document.text.strip() for document in split_documents(decode(before, ""))}
-    for document in split_documents(decode(data, "")):
+    unchanged = {document.text.strip() for document in split_documents(decode(before, file=""))}
+    for document in split_documents(decode(data, file="")):
         if document.text.strip() in unchanged:
             continue
         # Discovery has validated the documents of nyl's own API groups, which may be templates.
@@ -212,8 +211,8 @@ def _names_and_labels(document: RawDocument) -> tuple[tuple[str, ...], Mapping[s
 
 def _metadata(document: RawDocument) -> Mapping[str, Any]:
     try:
-        text = document.text if document.is_flow else split_unit(document, "").envelope
-        metadata = parse_text(text, "", 1).get("metadata")
+        text = document.text if document.is_flow else split_unit(document, file="").envelope
+        metadata = parse_text(text, file="", line=1).get("metadata")
     except NylError:
         return {}
     return metadata if isinstance(metadata, Mapping) else {}
@@ -235,7 +234,7 @@ def _parses(document: RawDocument) -> bool:
     text = document.text
     try:
         if document.api_version() and not document.is_flow:
-            text = split_unit(document, "").envelope
+            text = split_unit(document, file="").envelope
         root = yaml.compose(text, Loader=yaml.SafeLoader)
     except (NylError, yaml.YAMLError, RecursionError):
         return False

@@ -54,7 +54,7 @@ def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkf
     if name is None:
         return None
     permissions = called_permissions(files, name, Location(project.config.file))
-    promoted = sorted(name for name, each in project.environments.items() if each.source.promotion_path)
+    promoted = sorted(key for key, environment in project.environments.items() if environment.source.promotion_path)
     return NeededWorkflow(name, permissions, tuple(promoted))
 
 
@@ -193,8 +193,9 @@ class _CallCheck:
 
     def _check_event_tests(self, mapping: Node, workflow: Node) -> None:
         """Reject `if: github.event_name == 'push'` and the like. A called workflow sees the event of its caller."""
-        others = [event for event in _names(_at(workflow, "on")) if event not in _CALLING_EVENTS] or ["pull_request"]
-        replacement = " && ".join(f"github.event_name != '{event}'" for event in others)
+        triggers = _names(_at(workflow, "on"))
+        other_events = [event for event in triggers if event not in _CALLING_EVENTS] or ["pull_request"]
+        replacement = " && ".join(f"github.event_name != '{event}'" for event in other_events)
         for key, value in _entries(mapping):
             if _text(key) == "cancel-in-progress":  # there, the suggested replacement would cancel deployments
                 continue

@@ -15,7 +15,7 @@ import re
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NoReturn
 
 from msgspec import Struct
 
@@ -180,6 +180,12 @@ class ApplyMessages:
             return self._note_outputs(message["outputs"])
         if kind == "diagnostic" and self._is_supported_format:
             return self._note_diagnostic(message["diagnostic"])
+        self._note_progress(kind, message)
+        if "state" in message:  # The tool could not write the state anywhere, so this dump is the only copy.
+            return f"{message['@message']}\n{_json(message['state'])}"
+        return None if kind in _REDUNDANT_MESSAGES else without_quoted_objects(str(message["@message"]))
+
+    def _note_progress(self, kind: str, message: Mapping[str, Any]) -> None:
         hook = message.get("hook", {})  # has the details of a progress message
         if kind in ("apply_start", "apply_complete"):
             self._note_creation(hook, is_complete=kind == "apply_complete")
@@ -190,9 +196,6 @@ class ApplyMessages:
         if kind == "planned_change" and "previous_resource" in message.get("change", ()):
             self.moved.append(ResourceChange(message["change"]["resource"]["addr"], ResourceAction.MOVE))
         self.actions.note(kind, hook)
-        if "state" in message:  # The tool could not write the state anywhere, so this dump is the only copy.
-            return f"{message['@message']}\n{_json(message['state'])}"
-        return None if kind in _REDUNDANT_MESSAGES else without_quoted_objects(str(message["@message"]))
 
     def _note_outputs(self, outputs: Mapping[str, Any]) -> str | None:
         self._outputs = {name: output["value"] for name, output in outputs.items() if _is_public(output)}
@@ -256,16 +259,7 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
             destroyed = messages.destroyed(plan.printed or b"")
             workdir.context.destroyed += with_routine(destroyed, routine_types(workdir.unit.spec))
     if result.exit_code != 0:
-        if has_rejected_state(workdir) and not push_rejected_state(workdir):
-            raise _rescue_rejected_state(workdir, plan, messages)
-        try:
-            # `_apply_error` returns most errors but raises a lock error. Both must record whether the apply started.
-            raise _apply_error(workdir, plan, messages, result)
-        except TerraformError as error:
-            error.started = messages.may_have_started
-            if report := messages.failure_report():
-                error.set_detail(workdir.context.readable(report.encode(errors="backslashreplace")))
-            raise
+        _raise_apply_failure(workdir, plan, messages, result)
     # Terraform also exits with 0 if a signal stops its last action.
     changed = messages.written() if result.cancelled else ()
     if unfinished := messages.actions.unfinished(plan.document or {}, changed):
@@ -277,28 +271,28 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
 def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     """Like `run_apply`, and record the new state's lineage and serial in the unit's claim, even after a failure."""
     # Print the outputs later: one may be a copy of a value that only the new state marks as sensitive.
-    held = HeldOutput(workdir.context)
+    held_outputs = HeldOutput(workdir.context)
     started = time.monotonic()
     with recording_new_state(workdir) as on_failure:
-        applied = run_apply(workdir, plan, version, held)
-        predicted = _predicted_lineage_and_serial(plan, applied, time.monotonic() - started)
+        messages = run_apply(workdir, plan, version, held_outputs)
+        predicted = _predicted_lineage_and_serial(plan, messages, time.monotonic() - started)
         on_failure.pop_all()  # The apply succeeded, so `claim_new_state` is called below instead.
     # Without a prediction, this reads the state and masks its sensitive values. Then the outputs can be printed.
     new_state = claim_new_state(workdir, predicted)
-    held.release()
+    held_outputs.release()
     if plan.is_empty:
-        return Applied(applied, keeps_outputs=True, keeps_resources=True, removes_output=False)
+        return Applied(messages, keeps_outputs=True, keeps_resources=True, removes_output=False)
     # Compare actual outputs, not planned ones: an unknown value often stays, and old providers may change a known one.
-    outputs = outputs_of(new_state) if "outputs" in new_state else applied.all_outputs
+    outputs = outputs_of(new_state) if "outputs" in new_state else messages.all_outputs
     return Applied(
-        applied,
+        messages,
         keeps_outputs=_is_known_to_keep_outputs(plan.prior_state, outputs),
-        keeps_resources=_is_known_to_keep_resources(workdir, plan, applied),
-        removes_output=_removes_output(plan, applied, outputs),
+        keeps_resources=_is_known_to_keep_resources(workdir, plan, messages),
+        removes_output=_removes_output(plan, messages, outputs),
     )
 
 
-def _predicted_lineage_and_serial(plan: SavedPlan, applied: ApplyMessages, seconds: float) -> Mapping[str, Any] | None:
+def _predicted_lineage_and_serial(plan: SavedPlan, messages: ApplyMessages, seconds: float) -> Mapping[str, Any] | None:
     """Return the lineage and serial after a successful apply, or None if the new state has to be read.
 
     An apply that changes the state writes it once, which raises the serial by one. An empty one writes nothing, unless
@@ -311,20 +305,20 @@ def _predicted_lineage_and_serial(plan: SavedPlan, applied: ApplyMessages, secon
         if prior.is_refreshed or not prior.serial:
             return None
         return {"lineage": prior.lineage, "serial": prior.serial}
-    if applied.all_outputs is None:  # only the state shows whether a sensitive output changed
+    if messages.all_outputs is None:  # only the state shows whether a sensitive output changed
         return None
     # New sensitive values can be masked only by reading them from the state.
     may_need_masks = plan.printed is None or may_generate_sensitive_values(plan.printed)
     if may_need_masks or seconds >= _SNAPSHOT_SECONDS:
         return None
-    return {"lineage": prior.lineage, "serial": prior.serial + 1} if applied.proves_change_of(prior) else None
+    return {"lineage": prior.lineage, "serial": prior.serial + 1} if messages.proves_change_of(prior) else None
 
 
-def _is_known_to_keep_resources(workdir: Workdir, plan: SavedPlan, applied: ApplyMessages) -> bool:
-    if plan.prior_state is None or not applied.is_complete:
+def _is_known_to_keep_resources(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages) -> bool:
+    if plan.prior_state is None or not messages.is_complete:
         return False
-    destroyed = with_routine(applied.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
-    return keeps_resources([*destroyed, *applied.created(), *applied.moved], plan.prior_state.addresses)
+    destroyed = with_routine(messages.destroyed(plan.printed or b""), routine_types(workdir.unit.spec))
+    return keeps_resources([*destroyed, *messages.created(), *messages.moved], plan.prior_state.addresses)
 
 
 def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, Any] | None) -> bool:
@@ -333,10 +327,10 @@ def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, A
     return json.dumps(before.outputs, sort_keys=True) == json.dumps(outputs, sort_keys=True)
 
 
-def _removes_output(plan: SavedPlan, applied: ApplyMessages, outputs: Mapping[str, Any] | None) -> bool:
+def _removes_output(plan: SavedPlan, messages: ApplyMessages, outputs: Mapping[str, Any] | None) -> bool:
     if plan.prior_state is None or outputs is None:
         return False
-    return stops_readers(output_losses(plan.prior_state.outputs, outputs), applied.destroyed(plan.printed or b""))
+    return stops_readers(output_losses(plan.prior_state.outputs, outputs), messages.destroyed(plan.printed or b""))
 
 
 def _needs_variables(workdir: Workdir, version: str) -> bool:
@@ -355,6 +349,19 @@ def _check_safe_to_retry(
         raise _rescue_rejected_state(workdir, plan, messages, interruption) from interruption
     if unfinished := _unfinished_actions(workdir, plan, messages):
         raise _unfinished_actions_error(unfinished, interruption, interrupted=True) from interruption
+
+
+def _raise_apply_failure(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> NoReturn:
+    if has_rejected_state(workdir) and not push_rejected_state(workdir):
+        raise _rescue_rejected_state(workdir, plan, messages)
+    try:
+        # `_apply_error` returns most errors but raises a lock error. Both must record whether the apply started.
+        raise _apply_error(workdir, plan, messages, result)
+    except TerraformError as error:
+        error.started = messages.may_have_started
+        if report := messages.failure_report():
+            error.set_detail(workdir.context.readable(report.encode(errors="backslashreplace")))
+        raise
 
 
 def _apply_error(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> TerraformError:
