@@ -33,6 +33,7 @@ _MAX_BITS = 4_096
 MAX_STEPS = 200_000
 """The maximum number of steps per rendering."""
 _MAX_ALLOCATED_BYTES = 512 * 1024 * 1024
+"""The maximum total size of the values that a rendering computes."""
 
 # The amount of data that costs one extra step, when it is scanned as an input or returned as a result.
 _SCANNED_VALUES_PER_STEP = 16
@@ -42,6 +43,7 @@ _RESULT_LENGTH_PER_STEP = 1_024
 _PERCENT_FIELD = re.compile(r"%(?:\([^)]*\))?([-+ #.*\d]*).")
 """A field such as `%-10s` or `%(name)5d`. The group has its flags, width and precision."""
 _SIZED_BY_ARGUMENT = frozenset({"center", "ljust", "rjust", "zfill", "to_bytes", "batch", "slice", "round"})
+"""The methods and filters that take a width or count, as in `'x'.center(10**9)`."""
 
 _NUMBERS = frozenset({int, float, bool, type(None)})
 _STRINGS = frozenset({str, bytes})
@@ -51,9 +53,10 @@ _SIZED_TYPES = _STRINGS | _MAPPINGS | _LISTS
 """The types whose size counts towards the limits."""
 
 _SAFE_GLOBALS = ("range", "dict", "namespace", "joiner", "cycler")
+# Jinja filters that are removed. The output of the unstable ones can vary, which would change execution keys.
 _UNSTABLE_FILTERS = ("random", "pprint")
 _MARKUP_FILTERS = ("urlize", "xmlattr")
-# Internal filters. The space in their names keeps templates from calling them with `|`.
+# The filters that `limited` inserts. The names are arbitrary, but their space keeps templates from calling them.
 _COUNT_LOOP = "nyl step"
 _CHARGE_INPUT = "nyl weighed"
 
@@ -69,7 +72,7 @@ class YamlText(str):
 
 
 class NativeText(YamlText):
-    """The result of `native`. It replaces the quotes around it, which keep the template itself valid YAML."""
+    """The result of `native`, which replaces a whole quoted string: `a: '{{ [1, 2] | native }}'` gives `a: [1, 2]`."""
 
 
 class LimitedEnvironment(ImmutableSandboxedEnvironment):
@@ -89,7 +92,6 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         """The bytes of all values computed so far. The caller resets it for each template."""
         self.filters |= FILTERS
         self.globals = {name: self.globals[name] for name in _SAFE_GLOBALS}
-        # The output of `random` and `pprint` can vary between runs, which would change execution keys.
         for name in (*_UNSTABLE_FILTERS, *_MARKUP_FILTERS):
             del self.filters[name]
         self.filters = {name: self._limit_filter(name, function) for name, function in self.filters.items()}
@@ -198,6 +200,7 @@ class LimitedEnvironment(ImmutableSandboxedEnvironment):
         return bounded
 
     def _join(self, values: Iterable[Any], separator: str = "", attribute: str | int | None = None) -> str:
+        """Replace Jinja's `join` filter with one that reads all items first, to check the size of the result."""
         items = self._materialize(values)
         if attribute is not None:
             items = [self.getitem(item, attribute) for item in items]
@@ -317,18 +320,18 @@ def _check_growth(function: str, subject: Any, arguments: Iterable[Any]) -> None
     `str.format`.
     """
     if function in _SIZED_BY_ARGUMENT:
-        _check_widths(arguments)
+        _check_arguments(arguments)
     estimate = _ESTIMATORS.get(function)
     if estimate is None:
         return
-    estimates_from_text = estimate is not _tojson_indentation_size
+    estimates_from_text = estimate is not _tojson_indentation_size  # That estimator needs the value's nesting.
     if estimates_from_text:
         subject = _text(subject)
     if estimate(subject, list(arguments)) > MAX_SIZE:
         raise _too_large()
 
 
-def _check_widths(values: Iterable[Any]) -> None:
+def _check_arguments(values: Iterable[Any]) -> None:
     """Raise TemplateLimitExceeded for a width or count larger than MAX_SIZE."""
     for value in values:
         if isinstance(value, int) and not isinstance(value, bool) and abs(value) > MAX_SIZE:
