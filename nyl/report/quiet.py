@@ -88,19 +88,19 @@ def _with_merged_removals(
     """
     groups: dict[Diagnostic | str, list[Diagnostic]] = {}
     for diagnostic in diagnostics:
-        is_removal = LEFT_OWNERSHIP_SET in parts_of(diagnostic.message) and any(_reconciles(diagnostic))
+        is_removal = LEFT_OWNERSHIP_SET in parts_of(diagnostic.message) and any(_suggested_reconciles(diagnostic))
         has_row = diagnostic.unit in why_left and diagnostic.unit in units
         key = "removals" if is_removal and has_row else diagnostic
         groups.setdefault(key, []).append(diagnostic)
     for key, group in groups.items():
         first = group[0]
         if key == "removals" and len(group) > 1:
-            yield _merged(group, why_left)
+            yield _merged_warning(group, why_left)
         else:
-            yield _with_reason(first, why_left.get(first.unit or ""))
+            yield _with_message_for_people(first, why_left.get(first.unit or ""))
 
 
-def _with_reason(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
+def _with_message_for_people(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
     """Replace "left the ownership set" in a message with the reason, such as "is disabled"."""
     if diagnostic.code is Code.PLAN_UNITS_LEAVING:
         fix = map_parts(diagnostic.fix, lambda part: reworded(part) if isinstance(part, Phrase) else part)
@@ -110,12 +110,12 @@ def _with_reason(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
     return replace(diagnostic, message=message)
 
 
-def _merged(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnostic:
+def _merged_warning(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnostic:
     names = sorted(str(each.unit) for each in group)
     why = " or ".join(dict.fromkeys(why_left[name] for name in names))
     left = f"{len(names)} units of {group[0].environment} are {why}"
     message = Sentence(left, "; their teardowns wait for ", ALLOW_TEARDOWN)
-    reconcile = _combined(list(chain.from_iterable(map(_reconciles, group))))
+    reconcile = _combined_reconcile(list(chain.from_iterable(map(_suggested_reconciles, group))))
 
     def for_several_units(part: object) -> object:
         if isinstance(part, Phrase) and part.for_several is not None:
@@ -127,7 +127,7 @@ def _merged(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnos
     return replace(strictest, unit=enumerated(names, _MAX_UNITS), message=message, fix=fix)
 
 
-def _combined(lines: Sequence[CommandLine]) -> CommandLine:
+def _combined_reconcile(lines: Sequence[CommandLine]) -> CommandLine:
     """Return one reconcile with the options of all `lines`. --allow-teardown replaces each --allow-teardown-of."""
     options = dict.fromkeys(option for line in lines for option in line.options)
     allows_all = any(line.has("allow-teardown") for line in lines)
@@ -135,12 +135,12 @@ def _combined(lines: Sequence[CommandLine]) -> CommandLine:
     return replace(lines[0], options=kept, digests=tuple(digest for line in lines for digest in line.digests))
 
 
-def _commands(diagnostic: Diagnostic) -> Iterator[CommandLine]:
+def _suggested_commands(diagnostic: Diagnostic) -> Iterator[CommandLine]:
     return (part for part in parts_of(diagnostic.fix) if isinstance(part, CommandLine))
 
 
-def _reconciles(diagnostic: Diagnostic) -> Iterator[CommandLine]:
-    return filter(_is_reconcile, _commands(diagnostic))
+def _suggested_reconciles(diagnostic: Diagnostic) -> Iterator[CommandLine]:
+    return filter(_is_reconcile, _suggested_commands(diagnostic))
 
 
 def _is_reconcile(part: object) -> bool:
@@ -149,5 +149,5 @@ def _is_reconcile(part: object) -> bool:
 
 def _review_needed(diagnostic: Diagnostic) -> tuple[bool, bool]:
     """Rank a fix highest if it asks the user to read a plan first, and next if its command has --approve."""
-    lines = list(_commands(diagnostic))
+    lines = list(_suggested_commands(diagnostic))
     return any(line.is_for_review for line in lines), any(line.has("approve") for line in lines)

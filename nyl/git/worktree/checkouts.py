@@ -102,21 +102,21 @@ class CheckoutSlot:
                 target = _Target(commit, paths)
                 has_filtered_files = filtered or self._filtered
                 if has_filtered_files and (self._target != target or self._filtered != filtered):
-                    self._target = None  # Git does not know the contents of these files, so it cannot update them.
+                    self._invalidate()  # Git does not know the contents of these files, so it cannot update them.
                 self._filtered = filtered
-                self._reset(target)
+                self._reset_files(target)
                 for path in set(self._folder.iterdir()) - {self._tree, self._git_dir}:
                     remove(path)  # a unit wrote to `..`
                 self._restore_dot_git_directories()
             except OSError as error:
-                self._target = None
+                self._invalidate()
                 raise NylError(
                     Code.GIT_FAILED,
                     f"The checkout in {self._folder} could not be cleaned: {error}.",
                     f"stop any process that uses it, then remove {self._folder}",
                 ) from error
             except BaseException:
-                self._target = None
+                self._invalidate()
                 raise
         return self._tree
 
@@ -145,28 +145,32 @@ class CheckoutSlot:
     def _submodules(self) -> tuple[Clone, ...]:
         return self._clones[1:]
 
+    def _invalidate(self) -> None:
+        """Make the next `_reset_files` delete the slot and check everything out again."""
+        self._target = None
+
     def _set_clones(self, clones: tuple[Clone, ...]) -> None:
         """Start over if the repositories have changed. A single repository can switch to another commit instead."""
         is_single_repository = len(clones) == len(self._clones) == 1
         if clones != self._clones and not is_single_repository:
-            self._target = None
+            self._invalidate()
         self._clones = clones
 
-    def _reset(self, target: _Target) -> None:
+    def _reset_files(self, target: _Target) -> None:
         if self._target is None or not self._root_exists():
-            self._recreate()
-            self._populate(target)
+            self._recreate_empty_slot()
+            self._write_target(target)
         elif self._target == target:
             self._undo_changes()
         elif self._target.paths is None and target.paths is None:
             self._switch_commit(target)
         else:
             self._clear_tree()
-            self._populate(target)
+            self._write_target(target)
 
-    def _populate(self, target: _Target) -> None:
+    def _write_target(self, target: _Target) -> None:
         self._end_watches()
-        self._check_out(target)
+        self._run_git_checkout(target)
         self._target = target
         self._complete_checkout()
 
@@ -184,11 +188,11 @@ class CheckoutSlot:
         if needs_scan:
             with _SCANNING:
                 self._remove_scanned_changes(self._pristine_stamps())
-        self._populate(target)
+        self._write_target(target)
         # Git does not rewrite an unchanged file whose attributes, such as `eol`, have changed, so start over.
         if old_attributes != self._attribute_stamps():
-            self._target = None
-            self._reset(target)
+            self._invalidate()
+            self._reset_files(target)
 
     def _restore_dot_git_directories(self) -> None:
         were_written = [directory.restore() for directory in self._dot_git_directories.values()]
@@ -216,7 +220,7 @@ class CheckoutSlot:
         """Check out and watch these files. They are newer than `_finished_ns`, so a later scan restores them again."""
         listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
         self._checked_git("", "checkout-index", "--force", "--index", "-z", "--stdin", stdin=listed)
-        self._renew_dot_git_directories()
+        self._schedule_new_dot_git_directories()
         if self._change_watch is not None and self._change_watch.add(self._tree, list(paths)):
             self._change_watch.forget()
         else:
@@ -229,7 +233,7 @@ class CheckoutSlot:
         except FileNotFoundError:
             return False
 
-    def _recreate(self) -> None:
+    def _recreate_empty_slot(self) -> None:
         self._end_watches()
         if self._folder.exists():
             remove(self._folder)
@@ -301,7 +305,7 @@ class CheckoutSlot:
             self._checked_git(path, "checkout-index", "--all", "--force", "--index", "--quiet")
         self._complete_checkout()
 
-    def _check_out(self, target: _Target) -> None:
+    def _run_git_checkout(self, target: _Target) -> None:
         commit, paths = target
         # A partial clone may lack the files, and Git cannot fetch them on demand through borrowed objects.
         fetch_files(self._objects_from, commit, paths)
@@ -403,10 +407,10 @@ class CheckoutSlot:
 
     def _complete_checkout(self) -> None:
         self._write_filtered()
-        self._renew_dot_git_directories()
+        self._schedule_new_dot_git_directories()
         self._finished_ns = next_file_time(self._git_dir / "clock")
 
-    def _renew_dot_git_directories(self) -> None:
+    def _schedule_new_dot_git_directories(self) -> None:
         """Make the end of this reset write the `.git` directories again, with a copy of the current index."""
         self._dot_git_directories = {}
         if self._target is None or self._target.paths is not None:

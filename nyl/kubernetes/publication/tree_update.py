@@ -91,8 +91,8 @@ def tree_update(
     # If an Application syncs their directory again, it must not deploy them. Owning them lets the update remove them.
     owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
-    kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
-    kept |= {path: owned[path] for path in newly_kept}
+    still_kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
+    kept = still_kept | {path: owned[path] for path in newly_kept}
 
     index = replace(_new_index(tree, changes, owner), kept=kept)
     writes_index = True
@@ -106,11 +106,13 @@ def tree_update(
             index = found
             writes_index = False
 
-    unreadable = tree.missing_sources
-    if found is not None and not unreadable:
-        unreadable = tuple(_unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
+    source_errors = tree.missing_sources
+    if found is not None and not source_errors:
+        source_errors = tuple(_unreadable_removals(tree, found, removed=(*changes.removed, *newly_kept)))
     losses = tuple(namespace_errors(old, new))
-    return TreeUpdate(place, target.name, changes, index, writes_index, unreadable, tuple(sorted(newly_kept)), losses)
+    return TreeUpdate(
+        place, target.name, changes, index, writes_index, source_errors, tuple(sorted(newly_kept)), losses
+    )
 
 
 def foreign_tree(place: str, owner: str, target: DeploymentTarget) -> NylError:
@@ -192,9 +194,9 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
         return
     old_sources = _source_files(index.inputs)
     new_sources = _source_files(tree.inputs)
-    no_longer_read = old_sources.keys() - new_sources.keys()
-    changed_or_unread = {path for path, digest in old_sources.items() if new_sources.get(path) != digest}
-    unread_names = set(map(posixpath.basename, no_longer_read))
+    dropped_sources = old_sources.keys() - new_sources.keys()
+    changed_or_dropped = {path for path, digest in old_sources.items() if new_sources.get(path) != digest}
+    dropped_file_names = set(map(posixpath.basename, dropped_sources))
     # By default, directories are named after the group and the Release, as in `platform/web/`.
     removed_directories = {part for path in removed for part in path.split("/")[:-1]}
 
@@ -203,19 +205,19 @@ def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[s
         has_declaring_kind = not _DECLARING_KINDS.isdisjoint(item.kinds)
         if item.is_opaque:
             # Only the path is known, as for a symlink, a submodule or a Git LFS pointer.
-            if any(map(item.covers, no_longer_read)):
+            if any(map(item.covers, dropped_sources)):
                 return True  # A former source file is at or under that path.
             # Compare file names too, because the commit that put the file into LFS may also have moved it.
-            return item.cause is UnreadableCause.LFS and posixpath.basename(file) in unread_names
+            return item.cause is UnreadableCause.LFS and posixpath.basename(file) in dropped_file_names
         if item.cause is UnreadableCause.ENVELOPE:
             # The document has a mistyped `apiVersion` or `kind`. If its file was moved, its name still identifies it.
-            if file in changed_or_unread:
+            if file in changed_or_dropped:
                 return True
             return has_declaring_kind and not removed_directories.isdisjoint(item.names)
         # The document is well-formed but unknown to nyl, such as a Release with `apiVersion: apps/v1`.
         if not has_declaring_kind:
             return False
-        return file in no_longer_read or (file in changed_or_unread and "ApplicationGroup" in item.kinds)
+        return file in dropped_sources or (file in changed_or_dropped and "ApplicationGroup" in item.kinds)
 
     for item in filter(may_be_source, tree.unreadable()):
         yield NylError(

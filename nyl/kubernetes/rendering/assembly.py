@@ -89,19 +89,14 @@ class TreeAssembly(Struct, frozen=True):
         """Build the tree. Raises namespace, catalog, object, include and path conflicts together."""
         problems = Problems()
         generated = dict(self._generate_objects(problems))
-        extra_files = _serialize_objects(self.plan.session.known, generated)  # the files that no Release renders
-        for state_file in self.inputs.state_files:
-            extra_files[state_file.path] = content_facts(state_file.content), state_file.content
-        # Argo CD cannot sync an Application whose directory is missing, so an empty one gets a `.gitkeep`.
-        for folder in self._empty_folders(generated):
-            extra_files[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
+        extra_files = self._extra_files(generated)
         check_folders(self.plan, problems)
         check_includes(self.plan, self.releases, problems)
         files = [*self._release_files(), *((path, facts) for path, (facts, _) in extra_files.items())]
-        check_objects(files, problems, dict(self._implied_namespaces()))
+        check_objects(files, problems, dict(self._default_namespaces()))
         for problem in path_collisions(files):
             problems.add(problem)
-        sources = self._source_digests(problems)
+        source_digests = self._source_digests(problems)
         problems.raise_any()
         target = self.plan.target
         return RenderedTree(
@@ -109,7 +104,7 @@ class TreeAssembly(Struct, frozen=True):
             cluster=target.cluster,
             files=dict(sorted(files)),
             contents=CompiledContents({path: content for path, (_, content) in extra_files.items()}, contents),
-            inputs=dict(sorted({**sources, **self.inputs.provenance}.items())),
+            inputs=dict(sorted({**source_digests, **self.inputs.provenance}.items())),
             commit=self.plan.session.commit,
             releases=len(self.releases),
             read_state=self.inputs.read_state,
@@ -117,13 +112,23 @@ class TreeAssembly(Struct, frozen=True):
             warnings=(
                 *self._warnings(),
                 *_argocd_warnings(self.plan, self.releases, generated.values(), dict(files)),
-                *_unused_manifests(self.plan, sources.keys() | self.inputs.provenance.keys()),
+                *_unused_manifests(self.plan, source_digests.keys() | self.inputs.provenance.keys()),
                 *unfiltered_warnings(self.plan.session.unfiltered),
             ),
             project=self.plan.session.identity,
             unreadable=self.plan.unreadable,
             missing_sources=self.plan.missing_sources,
         )
+
+    def _extra_files(self, generated: Mapping[str, Manifest]) -> dict[str, tuple[FileFacts, bytes]]:
+        """Return the files that no Release renders: the `generated` objects, state files and placeholders."""
+        files = _serialize_objects(cache=self.plan.session.known, manifests=generated)
+        for state_file in self.inputs.state_files:
+            files[state_file.path] = content_facts(state_file.content), state_file.content
+        # Argo CD cannot sync an Application whose directory is missing, so an empty one gets a `.gitkeep`.
+        for folder in self._empty_folders(generated):
+            files[f"{folder}/{PLACEHOLDER}"] = content_facts(b""), b""
+        return files
 
     def _release_files(self) -> Iterator[tuple[str, FileFacts]]:
         for address, release in self.releases.items():
@@ -137,7 +142,7 @@ class TreeAssembly(Struct, frozen=True):
             if not release.files and not any(path.startswith(f"{folder}/") for path in generated):
                 yield folder
 
-    def _implied_namespaces(self) -> Iterator[tuple[str, str]]:
+    def _default_namespaces(self) -> Iterator[tuple[str, str]]:
         """Yield the path of each object of an unknown kind, and the namespace that Argo CD would default it to."""
         for address, release in self.releases.items():
             unknown = _kinds_of_unknown_scope([release])

@@ -36,13 +36,13 @@ _TAG_START = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
 _FLOW_VALUE = r"""["']?%s["']?\s*:\s*["']?([^\s"',}]+)"""
 """With `kind` for `%s`, captures `Command` in `{"kind": "Command"}`."""
 
-_CAPTURED = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
+_WHOLE_BLOCK = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
 """Matches a whole block such as `{% macro %}...{% endmacro %}`.
 
 Its text may be inserted anywhere, so a `#` in it need not start a YAML comment.
 """
-_STATEMENT = re.compile(rf"{_CAPTURED}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
-"""Matches a `_CAPTURED` block, any other `{% ... %}`, or a Jinja comment."""
+_STATEMENT = re.compile(rf"{_WHOLE_BLOCK}|\{{%.*?%\}}|(?<!\$)\{{#.*?#\}}", re.DOTALL)
+"""Matches a `_WHOLE_BLOCK` block, any other `{% ... %}`, or a Jinja comment."""
 _EXPRESSION = re.compile(r"\{\{.*?(?:\}\}|$)", re.MULTILINE)
 _ANY_TAG = re.compile(f"{_STATEMENT.pattern}|{_EXPRESSION.pattern}")
 

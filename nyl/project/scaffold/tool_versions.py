@@ -58,11 +58,11 @@ def choose_versions(
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
     candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]
-    selected = candidates[0] if candidates else ""
+    first_choice = candidates[0] if candidates else ""
     exact_versions = set()
     unit_ranges = []
     for name, spec in specs:
-        read_module = module_reader(kind, spec, folder, read, selected)
+        read_module = module_reader(kind, spec, folder, read, first_choice)
         version = required_version(kind, spec, folder, read_module, files_in)
         if EXACT_VERSION.fullmatch(version):
             exact_versions.add(version)
@@ -75,12 +75,12 @@ def choose_versions(
     if oldest_first and not unit_ranges:
         return ToolVersions(oldest_first, ())
 
-    common = _common_range([accepted for _, accepted in unit_ranges], selected)
+    default_range = _common_range([accepted for _, accepted in unit_ranges], first_choice)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
-    default = _default_version(kind, [*candidates, *oldest_first[-1:]], common)
+    default = _default_version(kind, [*candidates, *oldest_first[-1:]], default_range)
     others = [version for version in oldest_first if version != default]
     # An empty range is false, so a module that accepts no release at all is not listed.
-    rejecting = {name for name, accepted in unit_ranges if accepted and not accepted & common}
+    rejecting = {name for name, accepted in unit_ranges if accepted and not accepted & default_range}
     return ToolVersions([*others, default], sorted(rejecting))
 
 

@@ -99,12 +99,12 @@ class NamedFiles(Struct, frozen=True, dict=True):
         """The lines that may read an environment variable, in the files that `verify` or `teardown` may use."""
         # A tool such as `docker compose` reads a declared file without naming it.
         configuration = (file for file in self._tracked_files(self.declared) if not self._is_script(file))
-        return self._variable_lines({*self._verify_and_teardown_paths, *configuration})
+        return self._variable_lines_in({*self._verify_and_teardown_paths, *configuration})
 
     @property
     def command_lines(self) -> tuple[str, ...]:
         """The lines that may read an environment variable, in the files that `command` uses."""
-        return self._variable_lines(self._command_paths)
+        return self._variable_lines_in(self._deploy_paths)
 
     def changes_since(self, recorded: SourceTree) -> StepChanges:
         """Compare the steps' files with those of the recorded commit."""
@@ -112,15 +112,15 @@ class NamedFiles(Struct, frozen=True, dict=True):
         if not changed:
             return StepChanges()
         missing = tuple(path for path in changed if not tracked_file(self.tree, path))
-        undeployed = {*self._changed_among(self._command_paths, recorded), *self._changed_shared_files(recorded)}
+        undeployed = {*self._changed_among(self._deploy_paths, recorded), *self._changed_files_both_may_read(recorded)}
         return StepChanges(changed, missing, tuple(sorted(undeployed)))
 
-    def _variable_lines(self, paths: Iterable[str]) -> tuple[str, ...]:
+    def _variable_lines_in(self, paths: Iterable[str]) -> tuple[str, ...]:
         # `parse` caches its results on disk under this name. Raise the number when the parser's output changes.
         lines_by_file = self.tree.parse("variable-lines/2", self._tracked_files(paths), _variable_lines)
         return tuple(line for lines in lines_by_file.values() for line in lines)
 
-    def _changed_shared_files(self, recorded: SourceTree) -> set[str]:
+    def _changed_files_both_may_read(self, recorded: SourceTree) -> set[str]:
         """Return the changed files that `teardown` may read and that match a directory or glob in `command`."""
         if "teardown" not in self.spec:
             return set()
@@ -130,11 +130,11 @@ class NamedFiles(Struct, frozen=True, dict=True):
         # The teardown reads the files that match its globs, and the files that its scripts name.
         on_command_line = self._named_in_command_line(teardown)
         teardown_paths = self._follow_scripts(on_command_line)
-        only_in_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(on_command_line))
-        matched = self._matched_by_step(changed - step_scripts, teardown, teardown_paths, step_scripts)
-        read_by_teardown = matched | (changed & only_in_scripts)
+        named_by_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(on_command_line))
+        matched_by_teardown = self._matched_by_step(changed - step_scripts, teardown, teardown_paths, step_scripts)
+        read_by_teardown = matched_by_teardown | (changed & named_by_scripts)
         command = arguments(self.spec["command"])
-        return self._matched_by_step(read_by_teardown, command, self._command_paths, step_scripts)
+        return self._matched_by_step(read_by_teardown, command, self._deploy_paths, step_scripts)
 
     def _matched_by_step(
         self, files: Set[str], argv: Sequence[str], named_paths: Iterable[str], step_scripts: Set[str]
@@ -173,7 +173,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return json.dumps([self.spec.get("values"), self.spec.get("env")], ensure_ascii=False)
 
     @cached_property
-    def _command_paths(self) -> set[str]:
+    def _deploy_paths(self) -> set[str]:
         named = self._named_in_command_line(arguments(self.spec["command"]))
         return self._follow_scripts([*named, *self._candidate_paths(_words(self._values_and_env)), *self.declared])
 
@@ -248,7 +248,7 @@ def tracked_file(tree: SourceTree, path: str) -> str | None:
 @lru_cache(maxsize=1024)
 def command_paths(argv: tuple[str, ...], directory: str) -> frozenset[str]:
     """Return the paths that a step may refer to. Cached, because many units and environments run the same command."""
-    return frozenset(_used_paths(argv, directory))
+    return frozenset(_argv_paths(argv, directory))
 
 
 def named_directory(tree: SourceTree, word: str, directory: str) -> str | None:
@@ -265,14 +265,14 @@ def named_directory(tree: SourceTree, word: str, directory: str) -> str | None:
     return path if has_sources else None
 
 
-def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
+def _argv_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
     """Yield the paths from the repository root that a command's words may refer to."""
     program = posixpath.basename(argv[0])
     words = [argv[0]] if "/" in argv[0] else []
     tool_directory = ""
     for previous, word in pairwise(argv):
         if program in SHELLS and re.fullmatch(r"-[a-z]*c[a-z]*", previous):  # sh -ec SCRIPT
-            yield from _script_paths(word, directory)
+            yield from _inline_script_paths(word, directory)
         elif previous in _DIRECTORY_OPTIONS:  # make -C DIRECTORY
             tool_directory = word
             words.append(f"{word}/")
@@ -285,7 +285,7 @@ def _used_paths(argv: Sequence[str], directory: str) -> Iterator[str]:
     yield from (path for path in paths if not path.startswith("/"))
 
 
-def _script_paths(script: str, directory: str) -> Iterator[str]:
+def _inline_script_paths(script: str, directory: str) -> Iterator[str]:
     """Yield the paths that each command of an inline shell script may refer to, following any `cd`."""
     text = _COMMENT.sub(r"\1", script.replace("\\\n", ""))
     lexer = shlex.shlex(f"{text}\n", posix=True, punctuation_chars=f"{_OPERATORS}<>")
@@ -306,7 +306,7 @@ def _script_paths(script: str, directory: str) -> Iterator[str]:
                 if not directory.startswith("/"):
                     yield f"{directory}/"
             elif argv:
-                yield from _used_paths(argv, directory)
+                yield from _argv_paths(argv, directory)
             argv = []
 
 

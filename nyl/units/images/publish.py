@@ -97,23 +97,23 @@ class _Interrupted(Exception):
 def publish_image(unit: ResolvedUnit, context: ExecutionContext) -> Outcome:
     """Reuse or build an image, and tag it. Fail before building if the registry is unavailable."""
     spec = image_spec(unit.spec)
-    started = False  # whether the registry may have been changed
+    may_have_pushed = False
     try:
         with _open_registry(spec, context) as access:
             stored = _stored_images(unit, context, access.registry)
-            started = True
+            may_have_pushed = True
             return _publish(unit, spec, context, access, stored)
     except _TagConflict as error:
         return Failed(FailureCategory.EXECUTION, retryable=True, message=str(error))
     except _Interrupted as error:
         return Uncertain(str(error))
     except (CredentialsUnfit, RegistryError) as error:
-        return replace(_registry_failure(error), started=started)
+        return replace(_registry_failure(error), started=may_have_pushed)
     except InvalidEpoch as error:
         return Failed(FailureCategory.START, retryable=True, message=str(error), started=False)
     except (StagingFailed, IgnoreFileInvalid, NylError, OSError) as error:
         # Only an OSError can also occur after the build has started.
-        started = started and isinstance(error, OSError)
+        started = may_have_pushed and isinstance(error, OSError)
         message = f"the build context could not be prepared: {error}"
         return Failed(FailureCategory.START, retryable=True, message=message, started=started)
 
@@ -211,7 +211,7 @@ def _publish(
 ) -> Outcome:
     registry = access.registry
     tag = key_tag(context.execution_key)
-    is_forced = _is_rebuild_forced(context.receipt, tag, has_image=stored.from_receipt in stored.intact)
+    is_forced = _is_rebuild_forced(context.receipt, tag, is_intact=stored.from_receipt in stored.intact)
     reused = None if is_forced else _reusable_image(stored, spec, registry)
     if reused:
         pushed: PushedImage | Failed | Uncertain = PushedImage(reused.digest, versions={})
@@ -294,7 +294,7 @@ def _build(
     return pushed
 
 
-def _is_rebuild_forced(receipt: ReceiptFacts, tag: str, *, has_image: bool) -> bool:
+def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_intact: bool) -> bool:
     """Return whether an operator requested a new build with `--reapply`.
 
     `tag` is the key tag, and `has_image` is whether the receipt's image is intact. nyl sets `receipt.drifted` both for
@@ -302,10 +302,10 @@ def _is_rebuild_forced(receipt: ReceiptFacts, tag: str, *, has_image: bool) -> b
     """
     if not _receipt_digests(receipt):
         return receipt.drifted  # there is no image to repair
-    if not has_image:
+    if not is_intact:
         return False  # a repair may reuse an image
     # The retry of a failed --reapply does not set `drifted`. Recognize it by the key tag in the receipt.
-    return receipt.drifted or tag in receipt.artifacts[ARTIFACT].get("tags", ())
+    return receipt.drifted or own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
 
 
 def _is_intact(manifest: ImageManifest, registry: Registry) -> bool:
@@ -422,15 +422,13 @@ def _needs_update(
     """Return whether a tag does not point to the image yet. Raises _TagConflict if it may not be moved."""
     current = registry.manifest(tag)
     target = current.digest if current else None
-    match tag_action(manifest.digest, target, own_digests, move=spec.move_tags):
-        case TagAction.KEEP:
-            return False
-        case TagAction.REFUSE if target and not _was_moved_by_nyl(tag, target, receipt, registry):
-            raise _TagConflict(
-                f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
-                "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
-            )
-    return True
+    action = tag_action(manifest.digest, target, own_digests, move=spec.move_tags)
+    if action is TagAction.REFUSE and target and not _was_moved_by_nyl(tag, target, receipt, registry):
+        raise _TagConflict(
+            f"tag {tag} of {spec.repository} was not moved to {manifest.digest} because it points to {target}, "
+            "which is not this unit's image; change `spec.tags`, delete the tag, or set `spec.moveTags: true`"
+        )
+    return action is not TagAction.KEEP
 
 
 def _was_moved_by_nyl(tag: str, target: str, receipt: ReceiptFacts, registry: Registry) -> bool:

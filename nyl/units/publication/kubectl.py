@@ -173,9 +173,9 @@ class ClusterClient:
             queries = [[f"--namespace={namespace}"] for namespace in namespaces]
         else:
             queries = [[f"--namespace={each}", "--ignore-not-found", "--", *batch] for each, batch in _batches(names)]
+        list_arguments = [] if scope is _Scope.APPLICATION else [_APPLICATIONS, "--chunk-size=0"]
         try:
-            kind = [] if scope is _Scope.APPLICATION else [_APPLICATIONS, "--chunk-size=0"]
-            outputs = [self._checked_output("get", "--output=json", *kind, *query) for query in queries]
+            outputs = [self._checked_output("get", "--output=json", *list_arguments, *query) for query in queries]
         except QueryTooWide:
             if scope is _Scope.APPLICATION:
                 raise
