@@ -13,9 +13,10 @@ History is fetched only behind the boundary commits that could change the result
 If a remote rejects requests by commit ID, the whole history of some refs is fetched instead. Functions without a
 `remote` parameter use only the history that the clone has. There are several ways to check ancestry:
 
-    is_ancestor, is_known_ancestor    never fetch, so a shallow clone can give a false negative
-    search_history                    fetches until the result is certain
-    precedes, is_reachable            call `search_history` for one commit, or for the remote's refs
+    is_ancestor               never fetches, so a shallow clone can give a false negative
+    is_known_ancestor         never fetches either, but always sees the parents of boundary commits, such as C
+    search_history            fetches until the result is certain
+    precedes, is_reachable    call `search_history` for one commit, or for the remote's refs
 """
 
 import os
@@ -268,16 +269,18 @@ def search_history(
     if not repository.is_shallow:
         return False
     tips = _peel_tags(repository, tips)
-    requested_frontier: dict[str, int] = {}
+    requested_frontier: dict[str, int] = {}  # The tips' frontier, if the previous round requested all of it.
     depths = chain(_DEPTHS, repeat(FULL_DEPTH))
     while True:
+        # 1. Search the history that is known so far.
         graph = CommitGraph(repository)
         tip_history = graph.ancestors(tips)
         if commit in tip_history:
             return True
         commit_history = graph.ancestors([commit])
 
-        # A frontier maps commits to their timestamps. A commit that is itself unknown has the timestamp 0.
+        # 2. Find both frontiers. `cut_off` maps a history's frontier commits to their timestamps, and skips those in
+        # `excluded`. If a tip or `commit` is itself unknown, it belongs to the frontier with the timestamp 0.
         unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
         tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
@@ -286,6 +289,7 @@ def search_history(
             return None
         commit_frontier = graph.cut_off(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
+        # 3. Fetch behind the frontiers.
         depth = next(depths)
         wanted = _newest(tip_frontier, commit_frontier, depth)
         outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
@@ -306,7 +310,7 @@ def search_history(
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
     """Check whether `commit` is reachable from a tip, without fetching. A shallow clone can give a false negative.
 
-    The commits that earlier searches recorded in the `CommitGraph` count too.
+    If an earlier `search_history` has recorded commits in the `CommitGraph`, the graph is searched too.
     """
     known = tuple(tips)
     if _is_local_ancestor(repository, commit, known):
@@ -400,6 +404,7 @@ def fetch_between(remote: RefStore, commit: str, tip: str, refs: Sequence[str] =
         commit_frontier = _clone_frontier(repository, [commit], excluded=[tip])
         if _deepen(remote, _newest(tip_frontier, commit_frontier, depth), depth):
             continue
+        # Nothing arrived. One unavailable commit fails the whole request, so retry with only the tip's frontier.
         if not _deepen(remote, tip_frontier, depth, fallback=refs):
             return
 
@@ -469,7 +474,7 @@ def merge_commits(repository: Repository, base: str, ours: str, theirs: str) -> 
     # Git may not find the merge base in a shallow clone. So copy the commits, with `base` as the parent of both sides.
     revisions = (f"{commit}^{{tree}}" for commit in (base, ours, theirs))
     base_tree, *trees = repository.checked("rev-parse", *revisions).decode().split()
-    base_copy = Earlier(0)
+    base_copy = Earlier(0)  # Refers to the first commit of the same `write`.
     _, *sides = writer.write([_temporary_commit(base_tree), *(_temporary_commit(tree, base_copy) for tree in trees)])
     merged = repository.git("merge-tree", "--write-tree", *sides)
     if merged.code != 0:
@@ -488,7 +493,7 @@ def _temporary_commit(tree: str, *parents: str | Earlier) -> CommitSpec:
 
 
 def _clone_frontier(repository: Repository, tips: Iterable[str], excluded: Iterable[str] = ()) -> dict[str, int]:
-    """Map the commits with hidden parents to their timestamps, in the history of `tips` but not of `excluded`."""
+    """Map the boundary commits in the history of `tips`, but not of `excluded`, to their timestamps. Omit roots."""
     shallow = boundary(repository)
     entries = map(str.split, _rev_list(repository, tips, excluded, "--timestamp") if shallow else ())
     times = {oid: int(time) for time, oid in entries if oid in shallow}
@@ -529,8 +534,9 @@ def _depth_for(commits: Collection[str], depth: int) -> int:
 def _newest(tip_frontier: Mapping[str, int], commit_frontier: Mapping[str, int], depth: int) -> set[str]:
     """Choose the commits behind which a round fetches, given the timestamps of both frontiers.
 
-    If one frontier has reached March and the other only June, commits from before June wait until that side catches
-    up. The first round and the rounds of full depth take all commits, so a wrong timestamp never changes a result.
+    The search goes back in time. If one frontier has reached March and the other only June, the round takes only the
+    commits from June or later, so that the second side catches up. The first round and the rounds of full depth take
+    all commits, so a wrong timestamp never changes a result.
     """
     since = 0
     if commit_frontier and _DEPTHS[0] < depth < FULL_DEPTH:

@@ -137,7 +137,7 @@ def _is_up_to_date(
     repository = remote.repository
     if tip in head.parents or is_ancestor(repository, tip, [head.commit]):
         return True
-    # `watch` adds the branch to the next fetch, and `has_commit` fetches a commit if it is missing.
+    # `has_commit` is called only to fetch a missing commit's files. `watch` includes the branch in that fetch.
     remote.watch([f"refs/heads/{request.base_ref}"])
     remote.has_commit(tip)
     if base := _base_of_test_merge(remote, request, head, tip):
@@ -149,7 +149,7 @@ def _is_up_to_date(
 
 
 def _base_of_test_merge(remote: SourceRemote, request: PullRequest, head: CommitFacts, tip: str) -> str | None:
-    """Return the base commit of a test merge, or None if HEAD is the pull request's head."""
+    """Return the base branch's commit that HEAD has merged, or None, as when HEAD is the pull request's head itself."""
     if head.commit == request.head_sha:
         return None
     if request.is_stacked:

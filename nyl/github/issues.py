@@ -183,7 +183,10 @@ class _Tracker:
                 retried = True
 
     def apply(self, edit: IssueEdit) -> None:
-        """Add the comment, and then update or close the issue."""
+        """Add the comment, and then update or close the issue.
+
+        After an unknown outcome, `ask` repeats a request and `send` does not, so the comment is never added twice.
+        """
         issue = self._repository.get_issue(edit.number)
         # If the comment fails, the marker is still unchanged, so the next run sends the notification.
         if edit.comment is not None:

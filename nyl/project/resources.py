@@ -63,7 +63,7 @@ class ResourceRecord(Struct, frozen=True, array_like=True):
 
 
 class UnitRecord(Struct, frozen=True, array_like=True):
-    """A unit's envelope and the position of its spec. `UnitDocument` describes the fields."""
+    """A unit's envelope and the position of its spec."""
 
     api_version: str
     kind: str
@@ -71,9 +71,11 @@ class UnitRecord(Struct, frozen=True, array_like=True):
     labels: Mapping[str, str]
     line: int
     index: int
+    """The document's zero-based position in the file."""
     spec_line: int
     spec_digest: str
     templated: bool
+    """Whether the spec has template tags."""
 
 
 class GroupRecord(Struct, frozen=True, array_like=True):

@@ -91,11 +91,14 @@ class ReceiptFacts:
     drifted: bool = False
     """Whether to overwrite manual changes, because drift was detected or an operator forced the run."""
     allows_empty_secrets: bool = False
-    """Whether nyl 0.1.0 or earlier recorded the unit, when an empty secret did not need `env.allowEmptySecrets`."""
+    """Whether any secret may be empty. True for units recorded by nyl 0.1.0 or earlier, which allowed that."""
     secret_variables: tuple[str, ...] | None = None
     """The variables from GitHub secrets that the execution received. None if there is no receipt."""
     sensitive_reads: tuple[str, ...] = ()
-    """The names of the sensitive outputs in the Terraform states that the execution read."""
+    """The names of the sensitive outputs that the execution read from other units' Terraform states.
+
+    nyl still masks their values in the next plan, because a plan that removes a value prints it.
+    """
 
 
 @dataclass(frozen=True)

@@ -39,18 +39,19 @@ _watch_counts: dict[int, int] = {}
 
 
 class Watch:
-    """An inotify instance with the file descriptor `handle`. In its paths, a directory is `app/`, and the root is "".
+    """An inotify instance, which is read through `handle`. In its paths, a directory is `app/`, and the root is "".
 
-    Watching directories misses one kind of change: a write through a hard link that is outside the tree. A watch that
-    `is_complete` also covers every file, and so gets an event when the link is created. Any other watch can only
-    report whether the tree looks unchanged.
+    inotify numbers the watched paths from 1. Events identify a path by that number, its *descriptor*.
+
+    `is_complete` means that every file is watched, and not only the directories. After `ln app/main.py /tmp/link`, a
+    write to the link changes the file without an event in `app/`. Only a watch on the file itself reports the new link.
     """
 
     def __init__(self, handle: int, is_complete: bool = False) -> None:
         self._handle = handle
         self._is_complete = is_complete
         self._compressed_paths = zlib.compress(b"")
-        """The watched paths, each after a NUL. inotify numbers them from 1, and calls that number a descriptor."""
+        """The watched paths, each after a NUL. Splitting the text at NULs gives a list that descriptors index."""
         _watch_counts[handle] = 0
 
     def add(self, root: Path, paths: Sequence[str], file_events: int = _ATTRIB, folder_events: int = _CHANGES) -> bool:
@@ -71,8 +72,8 @@ class Watch:
     def changes(self) -> dict[str, bool] | None:
         """Consume the events, and return the changed paths: True for a watched file, and False for a new path.
 
-        Returns None if the changes are unknown: the watch is incomplete, events were lost, or a watched directory was
-        itself moved, deleted or modified.
+        Without events, the result is empty. Otherwise it is None if the events may not name every changed file: the
+        watch is incomplete, events were lost, or a watched directory was itself moved, deleted or modified.
         """
         events = set(self._events())
         if not events:
@@ -194,7 +195,7 @@ def _libc() -> Any:
 
 
 def spare_watches() -> int:
-    """Return how many more paths to watch at most. Half of the user's limit is left to other programs."""
+    """Return how many more paths nyl may watch. Half of the user's limit is left to other programs."""
     try:
         return int(_WATCH_LIMIT.read_bytes()) // 2 - sum(_watch_counts.copy().values())
     except (OSError, ValueError):

@@ -4,8 +4,13 @@ Argo CD passes Helm the values files, then `valuesObject` or else `values`, and 
 only `valueFiles` and `values`, so `add_chart` merges the parameters into `values`. For example, the parameter
 `image.tag=v2` becomes `values: {image: {tag: v2}}`.
 
-A `Checkout` contains a Git source's files. Its `url` is None for the project's own working tree. In the HelmChart,
-`/path` starts at the root of that tree, and `$chart/path` is inside the chart.
+A `Checkout` contains a Git source's files. The location of a values file determines its entry in `valueFiles`:
+
+    in a packaged chart               no `Checkout`            $chart/prod.yaml
+    in the project's working tree     its `url` is None        /apps/api/prod.yaml
+    in another repository or commit   its `url` is set         a copy of the file, which is added to the draft
+
+A `ReviewNote` warns the user. With `disables=True`, the Release is not published until the user has reviewed it.
 """
 
 import copy
@@ -52,13 +57,13 @@ def add_chart(draft: Draft, source: DeclaredApplicationSource, checkout: Checkou
     files = [file for path in options.value_files for file in _values_files(draft, source, path, checkout, access)]
     text = options.values if options.values_object is None else write(options.values_object)
     values = read_mapping(text.encode(), "`helm.values`")
-    # Values that are not written inline move to a last values file, which keeps their precedence.
+    # If the Application's values do not fit inline, they become the last values file, which overrides the others.
     if values and not _fits_inline(values):
         files.append(_ValuesFile(draft.add_file("values.yaml", text.encode()), text.encode()))
         values = {}
     for name, value in _parameters(draft, source, checkout, access):
         _set_parameter(draft, values, name, value, files, is_chart_in_git=checkout is not None)
-    if not _fits_inline(values):
+    if not _fits_inline(values):  # Check again, because the parameters have added to the values.
         files.append(_ValuesFile(draft.add_file("parameters.yaml", write(values).encode()), None))
         values = {}
     spec = {
@@ -150,7 +155,7 @@ def _locate(
 def _values_files(
     draft: Draft, source: DeclaredApplicationSource, entry: str, checkout: Checkout | None, access: SourceAccess
 ) -> Iterator[_ValuesFile]:
-    """Yield the HelmChart's entry for one values file. A file from another repository or revision is copied."""
+    """Yield the HelmChart's entry for one values file. Yield nothing if a file to copy is optional and missing."""
     repository, path = _locate(draft, source, entry, checkout, access)
     if any(character in path for character in "*?["):
         raise NotConvertible(f"The values file {entry} is a glob.", "list the files in `helm.valueFiles`")
@@ -201,7 +206,8 @@ def _set_parameter(
     """Write a parameter into `values`, creating the mappings and lists that lead to it.
 
     `hosts[1]=b` changes one item of a list that may come from a values file. A list in `values` replaces the file's
-    whole list, so the other items are copied from the file.
+    whole list, so the other items are copied from the file. That is impossible for a packaged chart's files, which
+    nyl has not read.
     """
     keys = _keys(name)
     file_values: Any = {}
@@ -213,7 +219,8 @@ def _set_parameter(
             raise NotConvertible(f"The parameter {name} may change a list in one of the chart's values files.", fix)
         for file in files:
             file_values = deep_merge(file_values, read_mapping(file.content or b"", file.path))
-    # Descend into `values` and `file_values` together, one key at a time.
+    # Follow the keys through `values`. `file_values` is what the files have under the same keys, and supplies the items
+    # of a list that `values` does not have yet.
     parent: Any = values
     for key, next_key in pairwise(keys):
         file_values = file_values.get(key) if isinstance(file_values, dict) else None

@@ -226,7 +226,7 @@ def _abandoned_trees(tree: RenderedTree, published: PublishedFolder, declaration
             # Conflicts between two declared targets are reported by `nyl validate`.
             if index.target != tree.target.name and index.target in declarations.targets:
                 continue
-            # Unless the project declares an ArgoCDInstance, each Cluster runs a separate Argo CD.
+            # Unless the project declares an ArgoCDInstance, each declared Cluster runs a separate Argo CD.
             may_share_argocd = (
                 index.cluster == tree.cluster.name
                 or index.cluster not in declarations.clusters

@@ -10,9 +10,8 @@ does not fit. It has one bullet per verdict and reason, and can be cut after any
     - **execute** (2), not deployed yet: `api`, `web`
     - **blocked** (1), waits for api: `smoke`
 
-A `Block` carries both forms: `render` returns the full text, and `least` the pieces of the short form. A notice counts
-the omitted content, as in "the reasons for 3 units", where `times` is the number and `tells` supplies the words.
-`names` supplies the words for pieces that were cut.
+Each function returns `Block`s, from which `fit_report` later builds the comment. It uses the full text or the short
+form of each block, and adds a notice of what it omitted, such as "the reasons for 3 units".
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
@@ -48,7 +47,7 @@ _MAX_UNCHANGED_NAMES = 100
 _MAX_REASONS = 8
 """With more distinct reasons, the short form omits the reasons."""
 _MAX_ALERT_LINES = 20
-"""With more leaving units, even the full alert groups them by reason, if they have few reasons."""
+"""An alert with more rows has the short form as its full text, provided that this form includes the reasons."""
 _MAX_ROWS = 40
 """A longer table is split and collapsed."""
 _PAST_TENSE_REPORTS = (ReportKind.RECONCILE, ReportKind.TEARDOWN)
@@ -61,7 +60,7 @@ _VERDICT_HEADINGS = {
 
 
 class _Item(Struct, frozen=True):
-    """One piece of a short form: a unit's name, after a comma or after the start of a bullet."""
+    """One unit in a short form. Its `text` starts a bullet, as in "- **execute** (2): `api`", or is like ", `web`"."""
 
     row: SharedUnit
     text: str
@@ -86,10 +85,11 @@ def leaving_block(outcome: Outcome, kind: ReportKind, *others: Outcome) -> Block
     return Block(
         Rank.LEAVING,
         render=lambda: full,
+        # If the short form is used and lacks the reasons, the notice lists "the reasons for <times> leaving units".
         tells=Part.LEAVING_REASONS,
-        times=0 if has_few_reasons else count,  # the short form includes the reasons if there are few
-        least=partial(_texts, items),
-        names=Part.LEAVING,
+        times=0 if has_few_reasons else count,
+        least=partial(_texts, items),  # the short form
+        names=Part.LEAVING,  # If names are cut from it, the notice lists "the names of 5 leaving units".
         displays=partial(_displayed_teardowns, items),
     )
 
@@ -193,8 +193,9 @@ def _changes_block(rows: Sequence[SharedUnit], kind: ReportKind) -> Block:
     return Block(
         Rank.CHANGES,
         render,
+        # If the short form (`least`) is used and lacks the reasons, the notice lists "the reasons for <times> units".
         tells=Part.REASONS,
-        times=0 if has_few_reasons else len(rows),  # the short form includes the reasons if there are few
+        times=0 if has_few_reasons else len(rows),
         least=lambda: _texts(_short_form(opening, rows, "\n- ", with_reasons=has_few_reasons)),
         ending=ending,
         at_least=minimum_size,

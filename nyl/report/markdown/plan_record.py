@@ -58,7 +58,11 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
 
     @classmethod
     def of(cls, unit: UnitReport) -> "Replacements":
-        """Describe a planned unit. It has a `forecast` if its plan is provisional."""
+        """Describe a planned unit.
+
+        A unit with a provisional plan has a `forecast`. Its `provisional_values` are the inputs that had to be assumed,
+        or are unknown, because a producer has not run yet.
+        """
         targets = replacement_targets(unit.resources or (), unit.resource_values)
         if unit.forecast is None:
             return cls(unit.execution_key, targets)
@@ -69,23 +73,29 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
 
 
 class ShownEnvironment(Struct, frozen=True):
-    """An environment's displayed changes. `project` distinguishes the projects of one repository."""
+    """An environment's part of the shown record.
+
+    A change is *pending* if an earlier merge left it waiting, so that the base branch plans it too. Merging this pull
+    request does not approve it.
+    """
 
     project: str | None
+    """Distinguishes the projects of one repository."""
     units: dict[str, ShownUnit]
+    """The displayed changes that the pull request causes."""
     replacements: dict[str, Replacements] = {}
     pending: tuple[str, ...] = ()
-    """The units whose displayed changes the base branch already has. They are not in `units`."""
+    """The units whose displayed changes are all pending. They are not in `units`."""
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
-    """For a unit that the pull request changes, the destructions that the base branch plans too.
+    """The pending destructions of the units that the pull request also changes.
 
     They are kept out of `units`, where earlier releases of nyl would count them as approved.
     """
 
     def comment_on(self, unit: str, number: int) -> PlanComment:
-        """Return one unit's part of the record in pull request `number`."""
+        """Return one unit's part of the shown record of pull request `number`."""
         replacements = self.replacements.get(unit, Replacements())
         return PlanComment(
             number,
@@ -120,7 +130,7 @@ def plan_record(document: Mapping[str, Any]) -> PlanRecord:
 
 
 def with_record(markdown: str, record: PlanRecord, limit: int) -> str:
-    """Append the record within `limit` bytes. A large plan is recorded as one digest per environment."""
+    """Append the plan record within `limit` bytes. A large plan is recorded as one digest per environment."""
     combined = {environment: _as_one_entry(changes) for environment, changes in record.items()}
     for candidate in (record, combined):
         text = f"{markdown.rstrip()}\n\n<!-- nyl:plan v1 {encode_record(candidate)} -->\n"
@@ -130,7 +140,7 @@ def with_record(markdown: str, record: PlanRecord, limit: int) -> str:
 
 
 def read_record(comment: str) -> PlanRecord:
-    """Return the record in a comment's last line. It is empty if that line is missing or damaged."""
+    """Return the plan record in a comment's last line. It is empty if that line is missing or damaged."""
     match = _PLAN_LINE.fullmatch(last_line(comment))
     if match is None:
         return {}
@@ -153,8 +163,8 @@ def differences(reviewed: PlanRecord, current: PlanRecord) -> str:
 def own_changes(current: PlanRecord, reviewed: PlanRecord, others: Sequence[PlanRecord]) -> PlanRecord:
     """Return the part of the `current` plan to compare with the pull request whose record is `reviewed`.
 
-    One push can merge several pull requests. Units that only the `others` planned are omitted. A unit that no pull
-    request planned is kept, so each pull request reports it as a difference.
+    One push can merge several pull requests. If this one planned `db` and one of the `others` planned `web`, the result
+    omits `web`. A unit that no pull request planned is kept, so each pull request reports it as a difference.
     """
     result: PlanRecord = {}
     for environment, changes in current.items():
@@ -162,9 +172,9 @@ def own_changes(current: PlanRecord, reviewed: PlanRecord, others: Sequence[Plan
         only_in_others: set[str] = set()
         for other in others:
             only_in_others |= other.get(environment, {}).keys() - own.keys()
-        if own == _as_one_entry(changes):  # its record of a large plan matches the whole push
+        if own == _as_one_entry(changes):  # This pull request recorded one digest, and it matches the whole push.
             result[environment] = changes
-        elif _ALL_UNITS in only_in_others:  # a record of a large plan may cover any unit
+        elif _ALL_UNITS in only_in_others:  # Another one recorded only a digest, which may cover any unit.
             result[environment] = {unit: change for unit, change in changes.items() if unit in own}
         else:
             result[environment] = {unit: change for unit, change in changes.items() if unit not in only_in_others}
@@ -180,7 +190,7 @@ def replacement_targets(changes: Iterable[ResourceChange], values: ResourceValue
 
 
 def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str:
-    """Return the text that ends the comment, or '' if it displays no destructive change."""
+    """Return the line with the shown record, or '' if the comment displays no destructive change."""
     sections = {section.environment: section for section in report.environments}
     environments = {}
     for name, units in _displayed_by_environment(displayed).items():
@@ -194,7 +204,7 @@ def shown_line(report: Report, head: str, displayed: Iterable[Displayed]) -> str
 
 
 def read_shown(comment: str) -> ShownRecord | None:
-    """Return a comment's record, or None if it is missing or corrupt."""
+    """Return a comment's shown record, or None if it is missing or corrupt."""
     match = _SHOWN_LINE.search(comment.replace("\r\n", "\n"))
     if match is None:
         return None
@@ -202,14 +212,14 @@ def read_shown(comment: str) -> ShownRecord | None:
 
 
 def without_shown(comment: str) -> str:
-    """Remove a comment's record."""
+    """Remove a comment's shown record."""
     return _SHOWN_LINE.sub("", comment)
 
 
 def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, ShownUnit]) -> ShownEnvironment:
-    """Separate the pull request's own changes from those that an earlier merge left waiting on the base branch.
+    """Separate the pull request's own changes from the pending ones.
 
-    Merging approves only its own. A unit is `on_base` if all its work was waiting, and has `pending` if a part was.
+    `row.on_base` means that all of a unit's work is pending. If only a part is, `row.pending` has those destructions.
     """
     rows = [row for row in section.units if row.unit in displayed]
     own = [row for row in rows if not (row.on_base or row.is_uncompared)]
@@ -286,8 +296,8 @@ def _without_routine_flag(resource: Mapping[str, Any]) -> dict[str, Any]:
 def _identifying_digests(unit: Mapping[str, Any]) -> list[str | None]:
     """Return the digests that distinguish two plans of a unit.
 
-    The digests of its inputs are a last resort. Any other merge to the unit changes them, so an identical plan would be
-    reported as different.
+    Usually that is the change digest alone. The digests of the inputs are added only if nothing else identifies the
+    plan: any other merge to the unit changes them, so an identical plan would be reported as different.
     """
     change_and_input_digests = [unit.get(field) for field in ("changeDigest", "executionKey", "inputsDigest")]
     # The change digest of a KubernetesPublication does not cover the content of a removed manifest. If that is a

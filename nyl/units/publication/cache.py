@@ -39,7 +39,7 @@ class _Entry(Struct, frozen=True):
     """The Releases' input values. They are stored as JSON, because msgpack cannot represent very large integers."""
     fingerprint: str
     readiness: tuple[str, ...]
-    """The requirements for a teardown that the target does not meet."""
+    """Why the target is not ready for a teardown: one sentence for each unmet requirement."""
     reads: TreeReads
     """The source files and directories that the rendering read, with their hashes."""
 

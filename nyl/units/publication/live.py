@@ -304,6 +304,7 @@ def one_line(message: str) -> str:
 
 
 def _cluster_names(spec: Mapping[str, Any]) -> frozenset[str]:
+    """Return the destination's server and name. Argo CD's own cluster gets both, so that either spelling matches."""
     destination = spec.get("destination") or {}
     names = frozenset(destination[key] for key in ("server", "name") if destination.get(key))
     return names | OWN_CLUSTER if names & OWN_CLUSTER else names
