@@ -100,9 +100,9 @@ def force_unlock_command(environment: str, unit: str, output: str, lock_id: str)
     from nyl.engine.commands.force_unlock import OPERATION, force_unlock
 
     def unlock(workspace: "Workspace") -> "Report":
-        # The tool loads the unit's configuration. In a preview, that is unreviewed code, which must not get the secrets
-        # of a deployment job. nyl's GitHub Action rejects previews for this reason. But the `nyl-operate` workflow that
-        # nyl generated up to 0.4.0 sets this variable and calls the command without the Action, so check here too.
+        # Reject a preview in a deployment job: the tool would load its unreviewed code with the job's secrets. nyl's
+        # GitHub Action has this check too, but the `nyl-operate` workflows of nyl 0.4.0 and earlier call this command
+        # directly. They set NYL_ACTION_OPERATION.
         if "NYL_ACTION_OPERATION" in workspace.environ:
             from nyl.action.session import check_no_preview
             from nyl.core.system import surroundings

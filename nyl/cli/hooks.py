@@ -2,6 +2,7 @@
 
 Users run `install`, `uninstall` and `status`. The hidden commands run during `git push`: the installed hook calls
 `pre-push`, and the pre-commit framework calls `pre-commit-push`. Both pass the pushed refs to `nyl.cli.pre_push`.
+The hidden `validate` is a pre-commit hook that checks the working tree instead.
 """
 
 import os
@@ -180,7 +181,8 @@ def _refs_for_empty_input() -> "tuple[PushedRef, ...]":
     from nyl.git.refs import PushedRef
 
     process = surroundings()
-    # Checking an empty push finds the repository as the real check does: in the current directory, or else in GIT_DIR.
+    # `check_push_from` looks for the repository in the current directory, and then in GIT_DIR. With a push that has no
+    # refs, it only does this search and validates nothing.
     empty_push = Push("", "", ())
     repository, _ = check_push_from(process.cwd, process.environ, process.clock, empty_push)
     if receives_pushed_refs(repository):

@@ -131,7 +131,10 @@ def _without_falsely_missing_fields(problems: set[SchemaProblem]) -> set[SchemaP
 
 
 def _problems_from(error: Any, make_corrector: Callable[[], "Corrector"]) -> Iterator[SchemaProblem]:
-    """Translate one error. It can contain several problems, such as one per unknown field."""
+    """Translate one error. It can contain several problems, such as one per unknown field.
+
+    Each problem gets its fix as a lambda, so that `SchemaProblem.fix` can compute it on demand.
+    """
     pointer = join("", *error.absolute_path)
     value = error.instance
     schema = error.schema

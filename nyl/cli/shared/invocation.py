@@ -76,11 +76,11 @@ class View(Struct, frozen=True):
     summary: Callable[[Report], str] | None = None
     """Returns the lines that follow the diagnostics on a terminal."""
     holds_output: bool = False
-    """Whether a terminal's progress display shows a tool's output only on failure. A plan's report repeats it."""
+    """Whether a terminal shows a tool's progress output only on failure. Plans set it, as the report has the text."""
     is_data: bool = False
-    """Whether programs read the text, such as rendered manifests, so that masking secrets would corrupt it."""
+    """Whether the text is data for a program, such as rendered manifests. Masking secrets would corrupt it."""
     is_inert: bool = False
-    """Whether the caller has made GitHub Actions ignore commands in the log, such as `::add-mask::`."""
+    """Whether the caller has made GitHub Actions ignore log commands, and forwards `::add-mask::` itself."""
     printed: PrintedWarnings = field(default_factory=PrintedWarnings)
     """The warnings that a terminal has shown. Copies of a view share it, so that a second report omits them."""
 
@@ -149,8 +149,8 @@ def perform(
     cancellation: CancellationToken | None = None,
 ) -> Finished:
     """Open the workspace and run an operation with progress. An exception becomes a report of type `kind`."""
-    # Any step below can fail, and the error is then printed with the values that are known so far. For example,
-    # `targets` stays empty if a report file is not writable.
+    # These defaults let `present` print an error from any step below. Each is replaced once its step has succeeded.
+    # For example, `targets` stays empty if a report file is not writable, so that the error is not written to it.
     workspace: Workspace | None = None
     collector: _DiagnosticCollector | None = None
     targets: Sequence[Target] = ()
@@ -404,7 +404,8 @@ def _with_adapted_fixes(
     report: Report, received: Sequence[Diagnostic], workspace: Workspace | None
 ) -> tuple[Report, Sequence[Diagnostic]]:
     """Adapt the commands that diagnostics suggest, such as "run `nyl reconcile -e prod`", to the situation."""
-    # These states may have a rollback or a hotfix. A suggested reconcile that would undo it needs a caution.
+    # `overridden_states` has the environments that may run a rollback or a hotfix. `SafeAdvice` adds a caution to a
+    # suggested reconcile that would undo one.
     if workspace is not None and workspace.overridden_states:
         from nyl.engine.commands.advice import SafeAdvice
 
@@ -429,7 +430,8 @@ def _with_result_layout(view: View, kind: ReportKind) -> View:
 
 def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterable[str]:
     if is_streamed:
-        # Do not repeat the policies' output. Keep that of failed policies, unless the same terminal shows the progress.
+        # The progress display has shown the policies' output on stderr. The report repeats it only for a policy that
+        # did not pass, and only if the report is not on the same terminal.
         shares_terminal = view.is_interactive and sys.stderr.isatty()
         report = without_streamed_output(report, keeps_failures=not shares_terminal)
     text = view.on_terminal(report) if view.on_terminal and view.is_interactive else view.as_text(report)
@@ -442,10 +444,7 @@ def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterabl
 
 
 def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    """Print the text that follows the diagnostics: the commands that roll back a failed deployment, and a summary.
-
-    Without a terminal, the `_log_...` functions print to stderr, because scripts read piped stdout.
-    """
+    """Print the text that follows the diagnostics: the commands that roll back a failed deployment, and a summary."""
     if view.is_interactive and view.summary is not None:
         from nyl.report.quiet import quieted
         from nyl.report.terminal_layout import terminal_rollbacks
@@ -461,7 +460,8 @@ def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mappin
 
 
 def _log_closing_lines(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
-    # A suggested command would bypass GitHub's required reviewers. The job summary suggests a workflow instead.
+    """Print the rollback commands and the summary to stderr, because scripts read piped stdout."""
+    # In nyl's Action, a suggested command would bypass GitHub's required reviewers. The job summary names a workflow.
     is_in_github_action = "NYL_ACTION_OPERATION" in environ
     if kind in _UNIT_RESULT_KINDS and view.progress is not ProgressMode.OFF:
         if not is_in_github_action:

@@ -144,8 +144,11 @@ def _transport_settings(project: Repository, url: str) -> list[tuple[str, str]]:
     """Return the HTTP, SSH, credential and URL rewrite settings that a mirror inherits from the project's clone.
 
     actions/checkout stores its token in a header for the whole server, which overrides all other credentials. For
-    another repository on that server, the header is removed if it has the job's own token, or if NYL_GIT_TOKEN is set
-    and should be used instead. Otherwise it has a token that the user passed to actions/checkout, and is kept.
+    another repository on that server:
+
+    * If NYL_GIT_TOKEN is set, a credential helper with that token replaces the header.
+    * Otherwise, a header with the job's own token is removed. nyl's Action provides that token's digest.
+    * Otherwise, the header has a token that the user passed to actions/checkout, and is kept.
     """
     settings = list(project.settings.transport())
     server = _other_repository_server(project, url)

@@ -178,6 +178,7 @@ _EDIT_BY_DIGEST = {None: EditKind.REMOVED, NOT_A_FILE: EditKind.REPLACED}
 def tree_changes(wanted: DesiredFiles, owned: Mapping[str, str], present: ExistingFiles) -> TreeChanges:
     """Compare desired and existing files. `owned` maps indexed paths to digests."""
     digests = present.digests
+    # A disabled group's state file stays in the index with its present digest, if it still exists as a regular file.
     suspended = (wanted.suspended & owned.keys()) - wanted.files.keys()
     existing_suspended = {path: digests[path] for path in suspended if digests.get(path)}
     owned_after = {**wanted.files, **existing_suspended}
@@ -185,6 +186,7 @@ def tree_changes(wanted: DesiredFiles, owned: Mapping[str, str], present: Existi
     written = {path for path, digest in wanted.files.items() if digests.get(path) != digest}
     kept_state_files = wanted.read_state | suspended
     obsolete = owned.keys() - owned_after.keys() - kept_state_files
+    # A carried (`adopted`) state file may overwrite an unowned file, so that file is no conflict.
     unowned = [path for path in present.paths if path not in owned and path not in wanted.adopted]
     return TreeChanges(
         files=owned_after,
@@ -304,4 +306,4 @@ def _describe(facts: FileFacts) -> str:
     return f"{name} ({facts.origin})" if facts.origin else name
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # keeps the names of earlier releases importable

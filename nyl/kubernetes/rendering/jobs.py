@@ -5,6 +5,9 @@ templates with the variables `values`, `cluster` and `target`, and `inputs` if t
 
 A `ReleaseJob` combines a `BundleSource`, which locates these files, with the `ReleaseTemplates` that render each one to
 a `BundleText`. Running the job produces a `FreshRelease`, which `ReleaseCache` stores as a `CachedRelease`.
+
+A DeploymentTarget has one `BundleTemplates`, whose `with_inputs` returns the `ReleaseTemplates` of each Release.
+Names with `helm` in them cover both external tools: Helm and Kustomize.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -99,7 +102,7 @@ class BundleText:
 
 
 class BundleTemplates:
-    """The template engine and variables that all Releases of a target share, and with them its cached results."""
+    """The template engine and variables that a target's Releases share, so that each template is compiled once."""
 
     def __init__(self, context: Mapping[str, Any]) -> None:
         """`context` contains `values`, and also `cluster` and `target` if there is a target."""
@@ -189,7 +192,7 @@ class FreshRelease(Struct, frozen=True):
     bodies: bytes
     """The concatenated file contents."""
     uses_helm: bool
-    """Whether the Release needs any external tool: Helm or Kustomize."""
+    """Whether the Release needs Helm or Kustomize."""
     is_reused: bool = False
     """Whether the files were copied from the published branch."""
 
@@ -211,7 +214,7 @@ class ReleaseCache:
     """Stores Releases by job key. File contents are stored separately and loaded on demand."""
 
     def __init__(self, cache: Cache, helm: str | Callable[[Sequence[str]], str], artifacts: Artifacts) -> None:
-        """`helm` returns a fingerprint of the named tools' versions. A string is used for any set of tools."""
+        """`helm` maps the names of a Release's tools to a fingerprint of their versions, or is a fixed fingerprint."""
         version = f"{__version__}/{FORMAT}"
         self._record_table = CacheTable[CachedRelease](cache, "releases", version, CachedRelease)
         self._body_table = CacheTable[bytes](cache, "release-files", version, bytes)

@@ -24,7 +24,7 @@ from nyl.core.yaml.io import load_document
 _DOCUMENT_MARKER = re.compile(r"^(?:---|\.\.\.)(?!\S)", re.MULTILINE)
 _COMMENT = re.compile(r"[ \t]*(?<!\S)#.*")
 _INDENT_STEP = "  "
-_END_OF_LIST = None
+_END_OF_LIST = None  # stands for the next item of a comment that follows the last one
 _Value = str | list[str]
 """A string that needs no quotes, or a non-empty sorted list of them."""
 
@@ -80,6 +80,7 @@ def _set(text: str, path: Sequence[str], value: _Value) -> str:
             insert = _insert_in_flow_mapping if node.flow_style else _insert_in_block_mapping
             return insert(text, node, path[depth:], value)
         field_key, node = entry
+    # The field exists, so replace its value `node`: a string, a flow list or a block list.
     start = node.start_mark.index
     end = _content_end(text, node)
     if isinstance(value, str):

@@ -1,6 +1,6 @@
 """Find declarations that discovery skipped, so that nyl does not treat their resources as removed.
 
-Suppose that a commit introduces a typo into a deployed unit:
+Discovery reads a project's resources from its files. Suppose that a commit adds a typo to a deployed unit:
 
     apiVersion: units.gitop.nyl/v1
     kind: Terraform
@@ -35,7 +35,10 @@ _BLOCK_SCALAR = re.compile(r"^([ -]*+).*: +[|>][-+\d]* *$")
 """Matches a line such as `  - script: |`, and captures the text before its key."""
 _ROOT_VERSION = re.compile(r"^apiVersion:", re.MULTILINE)
 _FIELD = r"""(?<![\w./-])(?:%s)["']?[ \t]*[:=]\s*["']?([\w./-]++(?!["']?:)|\{\{)"""
-"""With `kind` for `%s`, captures `Command` in `kind: Command` or `"kind" = "Command"`, and `{{` in a template."""
+"""With `kind` for `%s`, captures `Command` in `kind: Command` or `"kind" = "Command"`, and `{{` in a template.
+
+It skips a longer key such as `app.kind`, and a word that is itself a key, as after an empty `kind:`.
+"""
 _MOVED_FROM_LIST = re.compile(r"""movedFrom["']?[ \t]*:\s*+(\[[^\]]*+|(?>(?:-[ \t].*+\s*+)+))""", re.IGNORECASE)
 """Captures a renamed unit's previous names, in `movedFrom: [a, b]` or as `- a` lines."""
 _LAYOUT_FIX = "start each resource with `---`, then write `apiVersion`, `kind` and `metadata` as top-level keys"
@@ -114,10 +117,12 @@ def content_size(data: bytes) -> int:
 
 def _unrecognized_documents(data: bytes, groups: frozenset[str]) -> Iterator[RawDocument]:
     """Yield the documents that discovery takes no resource from, without their comments and block scalars."""
+    # JSON may escape a slash, as in "gitops.nyl\/v1".
     text = data.decode("utf-8-sig", errors="replace").replace("\r\n", "\n").replace("\\/", "/")
     for document in split_documents(text):
         version = document.api_version()
-        # Discovery never parses a Component, and it accepts a `k8s.nyl/v1` document without a kind.
+        # Even in `groups`, discovery silently skips `components.k8s.nyl/v1` (COMPONENTS), and `k8s.nyl/v1` (BUNDLES)
+        # without a kind.
         is_ignored = version == COMPONENTS or (version == BUNDLES and _lacks_kind(document))
         if version not in groups or is_ignored:
             yield RawDocument("\n".join(_lines_without_free_text(document.text)), document.line, document.index)

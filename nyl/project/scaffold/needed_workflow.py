@@ -54,6 +54,7 @@ def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkf
     if name is None:
         return None
     permissions = called_permissions(files, name, Location(project.config.file))
+    # An approval in these environments skips the call, because it deploys a promoted commit instead of the branch.
     promoted = sorted(key for key, environment in project.environments.items() if environment.source.promotion_path)
     return NeededWorkflow(name, permissions, tuple(promoted))
 
@@ -193,12 +194,14 @@ class _CallCheck:
 
     def _check_event_tests(self, mapping: Node, workflow: Node) -> None:
         """Reject `if: github.event_name == 'push'` and the like. A called workflow sees the event of its caller."""
+        # The fix excludes the workflow's other events instead, as in `github.event_name != 'pull_request'`.
         triggers = _names(_at(workflow, "on"))
         other_events = [event for event in triggers if event not in _CALLING_EVENTS] or ["pull_request"]
         replacement = " && ".join(f"github.event_name != '{event}'" for event in other_events)
         for key, value in _entries(mapping):
             if _text(key) == "cancel-in-progress":  # there, the suggested replacement would cancel deployments
                 continue
+            # GitHub evaluates all of an `if`, and only the `${{ ... }}` parts of other values.
             expressions = [_text(value)] if _text(key) == "if" else _EXPRESSION.findall(_text(value))
             for test in (test for expression in expressions for test in _push_only_tests(expression)):
                 message = f"`{test}` is false in an approval, which could then skip a job that failed after the merge."
@@ -285,6 +288,7 @@ def _push_only_tests(expression: str) -> list[str]:
 
 def _is_true_in_a_deployment(value: Node | None) -> bool:
     """Return whether a value is `true`, or an expression that is certain to be true in a merge or an approval."""
+    # `${{ A && B || C }}` is certain if both A and B, or C alone, are event tests that hold for the same event.
     for alternative in _text(value).strip("${} \n").split("||"):
         terms = [term.strip() for term in alternative.split("&&")]
         for event in ("push", "workflow_dispatch"):

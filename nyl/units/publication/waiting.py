@@ -6,8 +6,8 @@ deleted the workloads. The unit's spec selects how to wait in between:
     teardownWait: {strategy: delay, duration: 30m}
 
 The wait can span several runs, so nyl's state stores it as `Wait.progress`. Each run parses it with `recorded_wait`.
-Then `over_by_order` checks the operator's options, and `over_by_policy` checks `teardownWait`. Each returns `Over` if
-the wait has ended. If both return None, `why_it_waits` describes the wait.
+Two functions then ask whether the wait is over: `over_by_order` checks options such as `--confirm-removed`, and
+`over_by_policy` checks `teardownWait`. Each returns `Over` or None. After two Nones, `why_it_waits` describes the wait.
 """
 
 from collections.abc import Mapping
@@ -81,13 +81,13 @@ class Wait(Struct, frozen=True):
     applications: tuple[str, ...]
     """`<namespace>/<name>` of the Applications that Argo CD is to remove."""
     confirmed: str = ""
-    """Once the wait has ended, the reason, such as "observed: the preview has no Applications"."""
+    """Why the wait has ended, such as "observed: the preview has no Applications". Empty while it lasts."""
     seen_in: str = ""
     """The kubeconfig context in which the tree's Applications were found. Their absence elsewhere proves nothing."""
     is_unconfirmed: bool = False
     """Whether Argo CD may be waiting for a person to confirm an earlier deletion. A delay then never ends the wait.
 
-    This is unrelated to `confirmed`.
+    This is about a confirmation in Argo CD, whereas `confirmed` is about the end of nyl's own wait.
     """
 
     @property

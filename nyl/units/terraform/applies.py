@@ -2,6 +2,8 @@
 
 `run_apply` runs the tool, and passes each line of its output to `ApplyMessages.text`. A teardown calls it through
 `apply_plan`. An execution calls it through `apply_and_claim`, which also updates the unit's claim on the state.
+The claim records the state's `lineage` (its ID) and `serial` (its version). nyl predicts both if it can, which saves
+reading the new state from the backend.
 
 Two failures need a person, so nyl does not retry them:
 
@@ -255,6 +257,7 @@ def run_apply(workdir: Workdir, plan: SavedPlan, version: str, held: HeldOutput 
         _check_safe_to_retry(workdir, plan, messages, interruption)
         raise
     finally:
+        # Report what was destroyed, even after a failure. `with_routine` marks the replacements that count as updates.
         if isinstance(workdir.context, UnitContext):
             destroyed = messages.destroyed(plan.printed or b"")
             workdir.context.destroyed += with_routine(destroyed, routine_types(workdir.unit.spec))
@@ -330,6 +333,7 @@ def _is_known_to_keep_outputs(before: PriorState | None, outputs: Mapping[str, A
 def _removes_output(plan: SavedPlan, messages: ApplyMessages, outputs: Mapping[str, Any] | None) -> bool:
     if plan.prior_state is None or outputs is None:
         return False
+    # Not every lost key counts: if a resource was deleted too, `stops_readers` counts only a whole removed output.
     return stops_readers(output_losses(plan.prior_state.outputs, outputs), messages.destroyed(plan.printed or b""))
 
 
@@ -352,6 +356,7 @@ def _check_safe_to_retry(
 
 
 def _raise_apply_failure(workdir: Workdir, plan: SavedPlan, messages: ApplyMessages, result: ToolResult) -> NoReturn:
+    """Raise TerraformError for an apply that exited with an error. First push a state that the backend rejected."""
     if has_rejected_state(workdir) and not push_rejected_state(workdir):
         raise _rescue_rejected_state(workdir, plan, messages)
     try:
