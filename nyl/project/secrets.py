@@ -66,8 +66,8 @@ def secrets_provider(
     if config.has_placeholder:
         # The file or command depends on the environment, but none is selected, as in `nyl render`. The provider then
         # has no secrets. That is not an error, because Helm may be able to download a chart with its own credentials.
-        source = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
-        return _ReadOnce(read=dict, source=source)
+        where_to_set = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
+        return _ReadOnce(read=dict, source=where_to_set)
     if config.provider is SecretsProviderKind.COMMAND:
         return _ReadOnce(lambda: read_command(config.command, run), f"the output of {config.command[0]}")
     name = config.file or ""

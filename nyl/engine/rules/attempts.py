@@ -55,10 +55,7 @@ def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempt
     receipt = observed.receipt if observed else None
     attempts = _stored_attempts(document, receipt)
     if attempts is None:
-        # A unit without a uid has never run, or was torn down. With a uid but no receipt, it may have started.
-        ran_without_success = receipt is None and document.unit.uid is not None
-        started = ran_without_success and not _was_refused_every_claim(document, observed)
-        attempts = _attempts_after(receipt, started=started)
+        attempts = _inferred_attempts(document, observed)
     if not attempts.started and _observed_shows_effects(document, observed):
         return replace(attempts, started=True)
     return attempts
@@ -123,6 +120,18 @@ def why_unproven(observed: ObservedUnit | None) -> str:
     return "its spec never succeeded"
 
 
+def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
+    """Return the document that a unit is torn down with.
+
+    A script deletes whatever its spec names, so it uses its last success. Other kinds track their resources.
+    """
+    attempts = attempts_of(document, observed)
+    if document.unit.kind != SCRIPT_KIND or attempts.succeeded is None:
+        return document
+    restored = _with_earlier_spec(earlier=attempts.succeeded, newest=document)
+    return replace(restored, attempts=replace(attempts, succeeded=None))
+
+
 def predates_empty_secret_check(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
     """Return whether a unit may have been deployed with an empty secret that its spec does not allow.
 
@@ -152,15 +161,6 @@ def producers_of(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[
         origins = observed.receipt.provenance.values()
         producers += [Producer(origin.unit, origin.environment, origin.uid) for origin in origins]
     return tuple(dict.fromkeys(producers))
-
-
-def with_producers(document: DesiredUnit, observed: ObservedUnit | None, added: Iterable[Producer]) -> DesiredUnit:
-    """Record more producers that a unit's resources may use. They count until its next success."""
-    known = producers_of(document, observed)
-    producers = tuple(dict.fromkeys((*known, *added)))
-    if producers == known:
-        return document
-    return replace(document, attempts=replace(attempts_of(document, observed), producers=producers))
 
 
 def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
@@ -254,6 +254,15 @@ def inherit_attempts(
     return document, replace(observed or ObservedUnit(document.unit), condition=replaced_observed.condition)
 
 
+def with_producers(document: DesiredUnit, observed: ObservedUnit | None, added: Iterable[Producer]) -> DesiredUnit:
+    """Record more producers that a unit's resources may use. They count until its next success."""
+    known = producers_of(document, observed)
+    producers = tuple(dict.fromkeys((*known, *added)))
+    if producers == known:
+        return document
+    return replace(document, attempts=replace(attempts_of(document, observed), producers=producers))
+
+
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Store the attempts in the document. The condition may be their only record, and is about to change."""
     if observed is None or observed.condition is None:
@@ -275,18 +284,6 @@ def without_attempts(document: DesiredUnit, observed: ObservedUnit) -> DesiredUn
     """Return a unit's document as if no attempt had followed its receipt, as for `nyl recover --unchanged`."""
     restored = _with_earlier_spec(earlier=last_success(document, observed) or document, newest=document)
     return replace(restored, attempts=None)
-
-
-def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Return the document that a unit is torn down with.
-
-    A script deletes whatever its spec names, so it uses its last success. Other kinds track their resources.
-    """
-    attempts = attempts_of(document, observed)
-    if document.unit.kind != SCRIPT_KIND or attempts.succeeded is None:
-        return document
-    restored = _with_earlier_spec(earlier=attempts.succeeded, newest=document)
-    return replace(restored, attempts=replace(attempts, succeeded=None))
 
 
 def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit:
@@ -323,6 +320,14 @@ def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts
         return None
     latest = (receipt.run, receipt.execution_key) if receipt else ("", "")
     return attempts if (attempts.receipt_run, attempts.receipt_key) == latest else None
+
+
+def _inferred_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
+    receipt = observed.receipt if observed else None
+    # A unit without a uid has never run, or was torn down. With a uid but no receipt, it may have started.
+    ran_without_success = receipt is None and document.unit.uid is not None
+    started = ran_without_success and not _was_refused_every_claim(document, observed)
+    return _attempts_after(receipt, started=started)
 
 
 def _observed_shows_effects(document: DesiredUnit, observed: ObservedUnit | None) -> bool:

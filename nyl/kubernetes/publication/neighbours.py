@@ -96,14 +96,14 @@ class DeclaredTarget:
     @cached_property
     def objects(self) -> Mapping[ObjectKey, DeclaredObject]:
         """The objects of the Releases that can be rendered."""
-        paths = {
+        paths_and_namespaces = {
             (address, path): (path, self.releases[address].destination or "")
             for address, release in self._rendered.items()
             for path in release.files
         }
         return {
             key: DeclaredObject(self.releases[address], self._rendered[address].files[path])
-            for (address, path), key in object_keys(paths).items()
+            for (address, path), key in object_keys(paths_and_namespaces).items()
         }
 
     @cached_property
@@ -195,14 +195,15 @@ class Neighbour:
 
     @cached_property
     def _published(self) -> _Published:
+        effective = self.declared.target
         try:
-            folder = self.declared.open_publication(self.declared.target.target.publication)
+            folder = self.declared.open_publication(effective.target.publication)
             index = folder.index
         except NylError as error:
             return _Published(error=error)
         if index is None or index.target != self.name:
             return _Published()
-        if was_for_another_cluster(index, self.declared.target.cluster, self.declarations):
+        if was_for_another_cluster(index, effective.cluster, self.declarations):
             return _Published()
         return _Published(TreeFiles.published(folder), index.commit)
 

@@ -92,15 +92,19 @@ def checked_update(
     conflicts = list(comparison.diagnostics())
     own_objects = comparison.old.objects.keys()
 
-    def namespaces_in_use(users: OtherUsers) -> list[Diagnostic]:
-        return [error.diagnostic for error in namespace_errors(old, new, users)]
+    namespace_problems = _check_with_namespace_users(
+        partial(_namespace_removal_errors, old, new), neighbours, own_objects
+    )
+    errors = tuple(_error(each) for each in (*namespace_problems, *conflicts) if each.severity is Severity.ERROR)
 
-    in_use = _check_with_namespace_users(namespaces_in_use, neighbours, ignored=own_objects)
-    errors = tuple(_error(problem) for problem in (*in_use, *conflicts) if problem.severity is Severity.ERROR)
-    general_warnings = partial(update_warnings, tree, published, update, declarations)
-    warnings = _check_with_namespace_users(general_warnings, neighbours, ignored=own_objects)
+    find_warnings = partial(update_warnings, tree, published, update, declarations)
+    warnings = _check_with_namespace_users(find_warnings, neighbours, own_objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
     return CheckedUpdate(replace(update, losses=errors), warnings)
+
+
+def _namespace_removal_errors(old: TreeFiles, new: TreeFiles, users: OtherUsers) -> list[Diagnostic]:
+    return [error.diagnostic for error in namespace_errors(old, new, users)]
 
 
 def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neighbour]) -> Iterator[Diagnostic]:
@@ -148,6 +152,14 @@ class _Comparison(Struct, frozen=True):
         if assumption is not None and self._already_overlaps(neighbour):
             conflicts = _first_as_warning(conflicts)
         return _with_assumption(conflicts, assumption)
+
+    def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
+        is_added = key not in self.old.objects
+        if key not in neighbour.files.objects:
+            return _Conflict.DECLARED if is_added and key in neighbour.declared.objects else None
+        if not _keeps_object(neighbour, key):
+            return None
+        return _Conflict.ADDED if is_added else _Conflict.LIVE
 
     def _already_overlaps(self, neighbour: Neighbour) -> bool:
         """Check whether both targets have published the same Application or object, and both will keep it."""
@@ -234,14 +246,6 @@ class _Comparison(Struct, frozen=True):
         if application.file in self.old.paths:
             return _exclusion_fix("each of these objects", name)
         return _separation_fix(objects, name, namespace, "its ApplicationGroup", _KEEP_VOLUMES)
-
-    def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
-        is_added = key not in self.old.objects
-        if key not in neighbour.files.objects:
-            return _Conflict.DECLARED if is_added and key in neighbour.declared.objects else None
-        if not _keeps_object(neighbour, key):
-            return None
-        return _Conflict.ADDED if is_added else _Conflict.LIVE
 
     def _exclusive_objects(self) -> Iterator[ObjectKey]:
         return (key for key, found in self.new.objects.items() if _is_exclusive(key, self.tree.files[found.path]))
@@ -381,8 +385,8 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     found = neighbour.files.objects[key]
     application = found.application
     successor = application if _keeps_application(neighbour, application) else None
-    is_unknown = neighbour.declared.plan is None or _unrendered_application(neighbour, application) is not None
-    if not is_unknown:
+    is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
+    if is_rendered:
         return False
     # The Release cannot be rendered, so guess. Before a move, users protect an object, for example with `Prune=false`.
     # An object that Argo CD would delete (`is_lost`) is therefore assumed to stay.
@@ -398,9 +402,9 @@ def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeA
     if key in declared.objects:
         return declared.applications.get(declared.objects[key].release.address)
     # A matching Release that cannot be rendered is assumed to take the object, unless it is already published.
-    name = _unrendered_application(neighbour, application)
-    is_published = any(str(child) == name for child in neighbour.files.children)
-    return None if is_published else name
+    likely_owner = _unrendered_application(neighbour, application)
+    is_published = any(str(child) == likely_owner for child in neighbour.files.children)
+    return None if is_published else likely_owner
 
 
 def _unrendered_application(neighbour: Neighbour, application: TreeApplication) -> str | None:
@@ -427,7 +431,8 @@ def _warn_about_moves(
     for key, found in files.objects.items():
         new_owner = new_owners.get(key)
         # A Namespace that leaves the tree is reported together with the moving objects that it contains.
-        if key.defined_namespace in owner_by_namespace and key not in staying_namespaces:
+        contains_moving_objects = key.defined_namespace in owner_by_namespace
+        if contains_moving_objects and key not in staying_namespaces:
             new_owner = owner_by_namespace[key.defined_namespace or ""]
         if new_owner is not None:
             moved.setdefault(found.application, {})[found.path] = new_owner

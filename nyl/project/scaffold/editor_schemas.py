@@ -34,7 +34,7 @@ from nyl.project.units import COMMON_REFERENCE_FIELDS, REFERENCE_KEYS, UnitKind
 Schema = dict[str, Any]
 
 _DRAFT = "http://json-schema.org/draft-07/schema#"
-_SHARED_SIZE = 400
+_MIN_SHARED_LENGTH = 400
 """A field with a longer schema becomes a definition, which the kinds share."""
 _COPIED_KEYWORDS = frozenset(
     {"description", "default", "examples", "type", "enum", "const", "required", "pattern", "minimum", "maximum"}
@@ -42,7 +42,7 @@ _COPIED_KEYWORDS = frozenset(
 )
 _LITERAL_ONLY_KEYWORDS = frozenset({"not", "if", "then", "else", "maxProperties", "uniqueItems"})
 """Not checked in templates, where an editor sees all branches of an `{% if %}` and not the inserted values."""
-_TEMPLATE = r"\{[{%]"
+_TEMPLATE_TAG = r"\{[{%]"
 _DURATION = {
     "pattern": "^(?=.*[1-9])([0-9]+d)?([0-9]+h)?([0-9]+m)?([0-9]+s)?$",
     "x-reason": "must be a duration such as 90s, 10m, 1h30m or 7d",
@@ -52,7 +52,7 @@ _REFERENCE_FIELDS = {
     "fromPromotion": ("path", "value"),
 }
 _ENVIRONMENT_VALUES = ("/spec/values", "/spec/defaults/values")
-_DATA = {"$ref": "#/definitions/data"}
+_CHECK_REFERENCE_KEYS = {"$ref": "#/definitions/data"}
 _MISSPELT_KEY = "^(?!fromUnit$)f(rom|orm)[_-]?[Uu][nit]{2,4}s?$"
 """Matches a near miss of `fromUnit`, such as `formUnit` or `from_unit`."""
 _UNIT_REFERENCE = {
@@ -67,17 +67,17 @@ _BASE_DEFINITIONS: Mapping[str, Schema] = {
         "properties": {
             key: {
                 "properties": {name: {} for name in names},
-                "patternProperties": {_TEMPLATE: {}},
+                "patternProperties": {_TEMPLATE_TAG: {}},
                 "additionalProperties": False,
             }
             for key, names in _REFERENCE_FIELDS.items()
         },
         # A near miss such as `formUnit` is an error only if its value looks like a reference.
-        "patternProperties": {_MISSPELT_KEY: {"not": _UNIT_REFERENCE, "allOf": [_DATA]}},
-        "additionalProperties": _DATA,
-        "items": _DATA,
+        "patternProperties": {_MISSPELT_KEY: {"not": _UNIT_REFERENCE, "allOf": [_CHECK_REFERENCE_KEYS]}},
+        "additionalProperties": _CHECK_REFERENCE_KEYS,
+        "items": _CHECK_REFERENCE_KEYS,
     },
-    "template": {"type": "string", "pattern": _TEMPLATE, "patternErrorMessage": "Invalid value."},
+    "template": {"type": "string", "pattern": _TEMPLATE_TAG, "patternErrorMessage": "Invalid value."},
     # The YAML language server reads an unquoted `{{ x }}` as a mapping with one entry, which has no name.
     "expression": {"type": "object", "minProperties": 1, "additionalProperties": False},
     "reference": {
@@ -180,7 +180,7 @@ def _api_group_schema(kinds: Mapping[str, Schema]) -> Schema:
         return kinds["Component"]
     names: Schema = {"enum": list(kinds)}
     if "HelmChart" in kinds:  # This is `k8s.nyl/v1`, in which even `kind` may be a template.
-        names = {"anyOf": [names, _ref_to("template")]}
+        names = {"anyOf": [names, _definition("template")]}
     branches = [_when("kind", {"const": kind}, schema) for kind, schema in kinds.items()]
     return {"required": ["kind"], "properties": {"kind": names}, "allOf": branches}
 
@@ -189,7 +189,7 @@ def _when(field: str, condition: Schema, schema: Schema) -> Schema:
     return {"if": {"type": "object", "required": [field], "properties": {field: condition}}, "then": schema}
 
 
-def _ref_to(name: str) -> Schema:
+def _definition(name: str) -> Schema:
     return {"$ref": f"#/definitions/{name}"}
 
 
@@ -209,7 +209,7 @@ class _Converter:
 
     def share(self, name: str, schema: Any) -> Any:
         """Return a small schema unchanged. Add a large one to `definitions`, and return a `$ref` to it."""
-        if len(dumps(schema)) < _SHARED_SIZE:
+        if len(dumps(schema)) < _MIN_SHARED_LENGTH:
             return schema
         stem = "".join(filter(str.isalnum, name.encode("ascii", "ignore").decode())) or "field"
         key = stem
@@ -217,7 +217,7 @@ class _Converter:
         while self.definitions.setdefault(key, schema) != schema:  # another schema has this name
             number += 1
             key = f"{stem}{number}"
-        return _ref_to(key)
+        return _definition(key)
 
     def convert(self, schema: Any, position: _Position) -> Any:
         """Convert a schema, and inline the target of its `$ref`."""
@@ -229,7 +229,7 @@ class _Converter:
         if "dependentRequired" in schema:
             result["dependencies"] = schema["dependentRequired"]
         result |= self._children(schema, position) | self._combinations(schema, position)
-        target = self._resolve_ref(schema.get("$ref", ""), position)
+        target = self._converted_target(schema.get("$ref", ""), position)
         # Merge the two schemas, unless one would overwrite a keyword of the other.
         if isinstance(target, dict) and (target.keys() & result.keys()) <= {"description"}:
             return target | result
@@ -240,7 +240,7 @@ class _Converter:
         converted = self._with_alternatives(schema, position)
         if position.pointer not in position.references or isinstance(converted, bool):
             return converted
-        return {**converted, "allOf": [*converted.get("allOf", ()), _DATA]}
+        return {**converted, "allOf": [*converted.get("allOf", ()), _CHECK_REFERENCE_KEYS]}
 
     def _with_alternatives(self, schema: Any, position: _Position) -> Any:
         """Convert a schema, and also accept a template, a reference or null where nyl does."""
@@ -248,22 +248,24 @@ class _Converter:
         if isinstance(converted, bool) or converted.keys() <= {"description"}:
             return converted
         is_templated = position.is_in(position.templates)
-        is_optional = is_templated or position.pointer[1:].replace("/", ".") in OPTIONAL_MAPPINGS
-        if is_optional and converted.get("type") in ("object", "array"):
+        dotted_path = position.pointer[1:].replace("/", ".")
+        allows_null = is_templated or dotted_path in OPTIONAL_MAPPINGS
+        if allows_null and converted.get("type") in ("object", "array"):
             converted["type"] = [converted["type"], "null"]
-        alternatives: list[Schema] = []
         if position.is_in(position.texts) and converted.get("type") == "string":
             converted["type"] = ["string", "number", "boolean"]
+
+        alternatives: list[Schema] = []
         if is_templated:
-            alternatives += map(_ref_to, ("template", "expression"))
+            alternatives += map(_definition, ("template", "expression"))
         if position.is_in(position.references):
-            alternatives.append(_ref_to("reference"))
+            alternatives.append(_definition("reference"))
         if not alternatives:
             return converted
-        own = {key: value for key, value in converted.items() if key != "description"}
-        return {**_description(converted), "anyOf": [own, *alternatives]}
+        literal = {key: value for key, value in converted.items() if key != "description"}
+        return {**_description(converted), "anyOf": [literal, *alternatives]}
 
-    def _resolve_ref(self, ref: str, position: _Position) -> Any:
+    def _converted_target(self, ref: str, position: _Position) -> Any:
         if ref in position.followed_refs:  # a recursive schema is checked one level deep
             return {}
         definition = position.definitions.get(ref.removeprefix("#/$defs/"))
@@ -284,9 +286,8 @@ class _Converter:
             if keyword in schema:
                 result[keyword] = self._convert_field(schema[keyword], entry)
         if "propertyNames" in schema:
-            result["propertyNames"] = self._convert_field(
-                schema["propertyNames"], replace(entry, references=(), texts=())
-            )
+            key_position = replace(entry, references=(), texts=())
+            result["propertyNames"] = self._convert_field(schema["propertyNames"], key_position)
         if "prefixItems" in schema:
             result["additionalItems"] = result.get("items", True)
             result["items"] = [self._convert_field(item, entry) for item in schema["prefixItems"]]

@@ -224,39 +224,32 @@ class TemplateEngine:
         self._printer.start()
         try:
             return self._environment.run(template, context)
-        except (TemplateLimitExceeded, MemoryError) as error:
-            raise TemplateFailed(
-                _failed_line(error.__traceback__),
-                str(error) or "it needs too much memory",
-                "simplify the template or reduce its output",
-            ) from None
-        except _UnknownVariable as error:
-            fix = f"use the variables {self._rules.names}; {self._rules.raw_hint}"
-            raise TemplateFailed(_failed_line(error.__traceback__), str(error.message), fix, error.variable) from None
-        except UndefinedError as error:
-            fix = f"define the value in {self._rules.values}, or use `| default(...)`"
-            if isinstance(error, _UnknownKey) and (path := error.suggested_path(context)):
-                fix = f"use `{path}`"
-            elif isinstance(error, _UnknownKey) and (correction := error.correction()):
-                fix = f"{correction}, or define the value in {self._rules.values}"
-            raise TemplateFailed(_failed_line(error.__traceback__), str(error.message), fix) from None
-        except SecurityError as error:
-            fix = f"use only the data in {self._rules.names}"
-            raise TemplateFailed(
-                _failed_line(error.__traceback__), f"blocked by the template sandbox: {error.message}", fix
-            ) from None
-        except TemplateError as error:
-            raise TemplateFailed(
-                _failed_line(error.__traceback__), str(error.message), "correct the template"
-            ) from None
-        except RecursionError as error:
-            raise TemplateFailed(
-                _failed_line(error.__traceback__), "the recursion limit was exceeded", "reduce the recursion depth"
-            ) from None
-        except Exception as error:  # any Python error that an expression of the template raises
-            reason = f"{type(error).__name__}: {error}"
-            fix = "check the expression's operands; convert types with `| int` or `| string`"
-            raise TemplateFailed(_failed_line(error.__traceback__), reason, fix) from None
+        except Exception as error:  # also any Python error that an expression of the template raises
+            reason, fix = self._reason_and_fix(error, context)
+            unknown_variable = error.variable if isinstance(error, _UnknownVariable) else ""
+            raise TemplateFailed(_failed_line(error.__traceback__), reason, fix, unknown_variable) from None
+
+    def _reason_and_fix(self, error: Exception, context: Mapping[str, Any]) -> tuple[str, str]:
+        rules = self._rules
+        if isinstance(error, TemplateLimitExceeded | MemoryError):
+            return str(error) or "it needs too much memory", "simplify the template or reduce its output"
+        if isinstance(error, _UnknownVariable):
+            return str(error.message), f"use the variables {rules.names}; {rules.raw_hint}"
+        if isinstance(error, _UnknownKey):
+            if path := error.suggested_path(context):
+                return str(error.message), f"use `{path}`"
+            if correction := error.correction():
+                return str(error.message), f"{correction}, or define the value in {rules.values}"
+        if isinstance(error, UndefinedError):
+            return str(error.message), f"define the value in {rules.values}, or use `| default(...)`"
+        if isinstance(error, SecurityError):
+            return f"blocked by the template sandbox: {error.message}", f"use only the data in {rules.names}"
+        if isinstance(error, TemplateError):
+            return str(error.message), "correct the template"
+        if isinstance(error, RecursionError):
+            return "the recursion limit was exceeded", "reduce the recursion depth"
+        fix = "check the expression's operands; convert types with `| int` or `| string`"
+        return f"{type(error).__name__}: {error}", fix
 
 
 class TemplateContext:
@@ -388,12 +381,14 @@ class _Dialect(NodeTransformer):
 
     def generic_visit(self, node: nodes.Node, *args: Any, **kwargs: Any) -> nodes.Node:
         """Transform a node. If its parent is a call, `args[0]` is the node of the called function."""
-        super().generic_visit(node, node.node if isinstance(node, nodes.Call) else None)
+        is_called = bool(args) and node is args[0]
+        called_child = node.node if isinstance(node, nodes.Call) else None
+        super().generic_visit(node, called_child)
         if isinstance(node, nodes.TemplateData):
             node.data = node.data.replace(_HIDDEN_SHELL_LENGTH, _SHELL_LENGTH)
         elif isinstance(node, nodes.Const) and isinstance(node.value, str):
             node.value = node.value.replace(_HIDDEN_SHELL_LENGTH, _SHELL_LENGTH)
-        elif isinstance(node, nodes.Getattr) and hasattr(dict, node.attr) and node is not args[0]:
+        elif isinstance(node, nodes.Getattr) and hasattr(dict, node.attr) and not is_called:
             return nodes.Getitem(node.node, nodes.Const(node.attr), node.ctx, lineno=node.lineno)
         return node
 
@@ -421,26 +416,30 @@ def _failed_line(traceback: TracebackType | None) -> int:
 @lru_cache(maxsize=64)
 def _split_template(text: str) -> tuple[Piece, ...] | None:
     """Split a template into pieces, or return None if it must be rendered as a whole."""
-    result: list[Piece] = []
-    depth = start = end = 0
+    pieces: list[Piece] = []
+    depth = 0
+    piece_start = tag_end = 0
     line = 1
     for match in _SIMPLE_TAG.finditer(text):
-        if _TAG_OPEN.search(text, end, match.start()):  # a tag that is not simple, such as `set`
+        if _TAG_OPEN.search(text, tag_end, match.start()):  # a tag that is not simple, such as `set`
             return None
         word = match["word"]
         if depth == 0:
             if word is not None and word not in _BLOCK_OPENERS:
                 return None
-            line = _append(result, text[end : match.start()], line, is_literal=True)
-            start = match.start()
-        end = match.end()
-        depth += (word in _BLOCK_OPENERS) - (word in _BLOCK_CLOSERS)
+            line = _append(pieces, text[tag_end : match.start()], line, is_literal=True)
+            piece_start = match.start()
+        tag_end = match.end()
+        if word in _BLOCK_OPENERS:
+            depth += 1
+        elif word in _BLOCK_CLOSERS:
+            depth -= 1
         if depth == 0:
-            line = _append(result, text[start:end], line, is_literal=False)
-    if depth or _TAG_OPEN.search(text, end):
+            line = _append(pieces, text[piece_start:tag_end], line, is_literal=False)
+    if depth or _TAG_OPEN.search(text, tag_end):
         return None
-    _append(result, text[end:], line, is_literal=True)
-    return tuple(result)
+    _append(pieces, text[tag_end:], line, is_literal=True)
+    return tuple(pieces)
 
 
 def _append(result: list[Piece], text: str, line: int, *, is_literal: bool) -> int:

@@ -45,9 +45,9 @@ class PodInspector:
         self._clock = clock
         self._objects: dict[Resource, Mapping[str, Any]] = {}
         """The suspects as kubectl last returned them."""
-        self._listed: dict[tuple[str, str], Sequence[Mapping[str, Any]]] = {}
+        self._listings: dict[tuple[str, str], Sequence[Mapping[str, Any]]] = {}
         """The last result of each listing, by namespace and resource type, such as `("shop", "pods")`."""
-        self._denied: set[tuple[str, str]] = set()
+        self._refused_listings: set[tuple[str, str]] = set()
         """The listings that were forbidden or too large. They are not tried again."""
         self._requested_workloads: set[Resource] = set()
         self._failed_hooks: dict[Resource, PodProblem] = {}
@@ -73,12 +73,12 @@ class PodInspector:
 
     def missing_access(self) -> Obstacle | None:
         """Return why a crash loop may have gone unnoticed, if kubectl's RBAC role could not read Pods or workloads."""
-        denied = {namespace for namespace, resource in self._denied if resource != _EVENTS}
+        unlisted = {namespace for namespace, resource in self._refused_listings if resource != _EVENTS}
         unread = {each.namespace for each in self._requested_workloads - self._objects.keys()}
-        namespaces = sorted(denied | unread)
+        namespaces = sorted(unlisted | unread)
         if not namespaces:
             return None
-        return Obstacle(_UNCHECKED, _grant(namespaces[0]))
+        return Obstacle(_UNCHECKED, _advice_to_grant_access(namespaces[0]))
 
     def failed_query(self) -> Obstacle | None:
         """Return kubectl's error if the latest `explain` could not read the Pods."""
@@ -90,7 +90,7 @@ class PodInspector:
 
     def _may_list_pods(self, finding: UnhealthyApplication) -> bool:
         workloads = filter(runs_pods, finding.suspects)
-        return any((workload.namespace, _PODS) not in self._denied for workload in workloads)
+        return any((workload.namespace, _PODS) not in self._refused_listings for workload in workloads)
 
     def _crash_candidates(self, healthy: Iterable[LiveApplication]) -> list[UnhealthyApplication]:
         """Return a tentative finding for each Application that has a workload in a namespace with a crashing Pod.
@@ -126,15 +126,17 @@ class PodInspector:
         workloads = list(filter(runs_pods, wanted))
         self._requested_workloads.update(workloads)
         namespaces = sorted({each.namespace for each in workloads})
+        problems = self._with_failed_hooks(finding, self._read_pod_problems(workloads, namespaces))
+        access_hint = next(filter(None, map(self._access_hint, namespaces)), "")
+        return explained(finding, self._objects, problems, access_hint)
+
+    def _read_pod_problems(self, workloads: list[Resource], namespaces: list[str]) -> dict[Resource, PodProblem]:
         listings = {namespace: self._list_namespace(namespace) for namespace in namespaces}
         problems = {}
         for workload in workloads:
             if problem := self._problem(workload, listings[workload.namespace]):
                 problems[workload] = problem
-        problems = self._with_failed_hooks(finding, problems)
-        hints = (self._access_hint(namespace) for namespace in namespaces)
-        first_hint = next(filter(None, hints), "")
-        return explained(finding, self._objects, problems, first_hint)
+        return problems
 
     def _with_failed_hooks(
         self, finding: UnhealthyApplication, problems: Mapping[Resource, PodProblem]
@@ -146,7 +148,8 @@ class PodInspector:
         earlier = {each: self._failed_hooks[each] for each in finding.suspects if each in self._failed_hooks}
         if finding.is_retrying:
             for resource, problem in problems.items():
-                if not is_service(resource):
+                is_long_running = is_service(resource)
+                if not is_long_running:
                     self._failed_hooks[resource] = PodProblem(f"{problem.text}; Argo CD has deleted that Job")
         return {**earlier, **problems}
 
@@ -162,13 +165,13 @@ class PodInspector:
         return self._last_listing(namespace)
 
     def _try_list(self, namespace: str, resource: str, *options: str) -> bool:
-        """Update `_listed` for one resource type, and return whether that succeeded."""
-        if self._failure or (namespace, resource) in self._denied:
+        """Update `_listings` for one resource type, and return whether that succeeded."""
+        if self._failure or (namespace, resource) in self._refused_listings:
             return False
         try:
-            self._listed[namespace, resource] = self._destination.list_objects(namespace, resource, *options)
+            self._listings[namespace, resource] = self._destination.list_objects(namespace, resource, *options)
         except QueryTooWide:
-            self._denied.add((namespace, resource))
+            self._refused_listings.add((namespace, resource))
             line = f"Cannot list {resource} in namespace {namespace}, so a crash loop or its cause may go unnoticed"
             show_progress(self._destination.context, line)
             return False
@@ -179,7 +182,7 @@ class PodInspector:
 
     def _last_listing(self, namespace: str) -> NamespaceListing:
         pods, replica_sets, events = (
-            self._listed.get((namespace, resource), ()) for resource in (_PODS, _REPLICA_SETS, _EVENTS)
+            self._listings.get((namespace, resource), ()) for resource in (_PODS, _REPLICA_SETS, _EVENTS)
         )
         return NamespaceListing(
             msgspec.convert(pods, tuple[Workload, ...]),
@@ -190,8 +193,8 @@ class PodInspector:
     def _access_hint(self, namespace: str) -> str:
         if self._destination.cluster is None:
             return "To see the cause here, set `spec.live.context` on the target's Cluster"
-        if any(denied == namespace for denied, _ in self._denied):
-            return f"To see the cause here, {_grant(namespace)}"
+        if any(refused == namespace for refused, _ in self._refused_listings):
+            return f"To see the cause here, {_advice_to_grant_access(namespace)}"
         return ""
 
     def _now(self) -> datetime:
@@ -203,6 +206,6 @@ def _long_running_workloads(application: LiveApplication) -> list[Resource]:
     return [each for each in application.status.resources if is_service(each) and not each.requires_pruning]
 
 
-def _grant(namespace: str) -> str:
+def _advice_to_grant_access(namespace: str) -> str:
     access = f"`get` workloads and `list` Pods, ReplicaSets and Events in namespace {namespace}"
     return f"let the role of the Cluster's `live.context` {access}"

@@ -86,8 +86,8 @@ def render_unit(
     policy = wait_policy(spec)
     if policy.strategy is WaitStrategy.DELAY:
         settings = replace(settings, confirming=TreeFiles.rendered(tree).confirming)
-    readiness = unmet_requirements(settings, policy)
-    return UnitRendering(tree, _input_values(inputs), digest(comparable_inputs(tree.inputs)), readiness)
+    unmet = unmet_requirements(settings, policy)
+    return UnitRendering(tree, _input_values(inputs), digest(comparable_inputs(tree.inputs)), readiness=unmet)
 
 
 def render_completion(answers: CompletionCache, source: SourceProject) -> Completion:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -63,9 +63,9 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
     problems = with_overrides(problems, start, context.variables, root.override)
     warnings = exposed_secrets(start.spec, lambda: root.module, start.secrets)
     # A secret that this job lacks fails the unit, unless it is a `TF_VAR_` variable that Terraform would ignore.
-    lacking_inputs = (name for name in start.lacking if name.startswith("TF_VAR_"))
-    unused = (name for name in lacking_inputs if not _sets_input_variable(name, start.spec, lambda: root.module))
-    return Preflight(tuple(problems), tuple(warnings), tuple(unused))
+    missing_secrets = (name for name in start.lacking if name.startswith("TF_VAR_"))
+    unneeded = (name for name in missing_secrets if not _sets_input_variable(name, start.spec, lambda: root.module))
+    return Preflight(tuple(problems), tuple(warnings), tuple(unneeded))
 
 
 def _terragrunt_preflight(program: str, start: Start, context: ExecutionContext) -> Preflight:
@@ -82,28 +82,11 @@ def withheld_variables(
 ) -> Iterator[Withheld]:
     """Yield a problem for each withheld variable that matters. `received` are the variables that the unit gets."""
     withheld = {name: value for name, value in start.runner.items() if name not in received}
-    for finding in (*_withheld_options(start, withheld), *_ignored_options(start, {**withheld, **received}, withheld)):
-        if finding.stops and start.operation is UnitOperation.TEARDOWN:
-            # The user can only continue by unsetting the variable, and must know that this also drops any -target.
-            yield replace(finding, problem=f"{finding.problem} (a teardown destroys the whole module)")
-        else:
-            yield finding
-
-    workspace = withheld.get("TF_WORKSPACE", DEFAULT_WORKSPACE)
-    selects_workspace = "workspace" not in start.spec and workspace != DEFAULT_WORKSPACE
-    if selects_workspace and workspace != _workspaces_block(backend()).get("name"):
-        fix = "set it in `spec.env.values`" if start.spec.get("terragrunt") else "set `spec.workspace`"
-        yield Withheld.that("TF_WORKSPACE", "selects a workspace", stops=True, alternative=fix)
-
+    yield from _option_problems(start, withheld, received)
+    yield from _workspace_problems(start, withheld, backend)
     if "TF_ENCRYPTION" in withheld and program == "tofu":
         yield Withheld.that("TF_ENCRYPTION", "configures state encryption")
-
-    # A -backend-config option that the unit receives may override any of the backend's variables.
-    if any("backend-config" in options_in(received.get(name, "")) for name in _cli_args_variables("init")):
-        return
-    for name, value in sorted(withheld.items()):
-        if name.startswith(_BACKEND_PREFIXES) and _selects_state(name, value, backend(), received):
-            yield Withheld.that(name, f"selects the state of the {backend().type} backend", stops=True)
+    yield from _backend_problems(withheld, received, backend)
 
 
 def with_overrides(
@@ -114,12 +97,12 @@ def with_overrides(
     For example, `spec.variables.size` overrides `TF_CLI_ARGS=-var=size=2`. `find` returns the first such option in a
     variable's value.
     """
-    for finding in withheld:
-        override = find(start.runner[finding.variable]) if finding.variable.startswith(_CLI_ARGS) else None
+    for entry in withheld:
+        override = find(start.runner[entry.variable]) if entry.variable.startswith(_CLI_ARGS) else None
         if override:  # the usual advice, to pass the variable, would not help
-            yield replace(finding, alternative=f"{_advice_to_move(override)}, which overrides the option")
+            yield replace(entry, alternative=f"{_advice_to_move(override)}, which overrides the option")
         else:
-            yield finding
+            yield entry
     for name in _cli_args_variables("init", *_commands_after_init(start)):
         if name not in received or name not in start.runner:
             continue
@@ -195,6 +178,36 @@ def _advice_to_move(override: Override) -> str:
     return f"move the value of -{override.option} to {override.origin}"
 
 
+def _workspace_problems(
+    start: Start, withheld: Mapping[str, str], backend: Callable[[], Backend]
+) -> Iterator[Withheld]:
+    workspace = withheld.get("TF_WORKSPACE", DEFAULT_WORKSPACE)
+    selects_workspace = "workspace" not in start.spec and workspace != DEFAULT_WORKSPACE
+    if selects_workspace and workspace != _workspaces_block(backend()).get("name"):
+        fix = "set it in `spec.env.values`" if start.spec.get("terragrunt") else "set `spec.workspace`"
+        yield Withheld.that("TF_WORKSPACE", "selects a workspace", stops=True, alternative=fix)
+
+
+def _backend_problems(
+    withheld: Mapping[str, str], received: Mapping[str, str], backend: Callable[[], Backend]
+) -> Iterator[Withheld]:
+    # A -backend-config option that the unit receives may override any of the backend's variables.
+    if any("backend-config" in options_in(received.get(name, "")) for name in _cli_args_variables("init")):
+        return
+    for name, value in sorted(withheld.items()):
+        if name.startswith(_BACKEND_PREFIXES) and _selects_state(name, value, backend(), received):
+            yield Withheld.that(name, f"selects the state of the {backend().type} backend", stops=True)
+
+
+def _option_problems(start: Start, withheld: Mapping[str, str], received: Mapping[str, str]) -> Iterator[Withheld]:
+    for entry in (*_withheld_options(start, withheld), *_ignored_options(start, withheld, received)):
+        if entry.stops and start.operation is UnitOperation.TEARDOWN:
+            # The user can only continue by unsetting the variable, and must know that this also drops any -target.
+            yield replace(entry, problem=f"{entry.problem} (a teardown destroys the whole module)")
+        else:
+            yield entry
+
+
 def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Withheld]:
     """Yield a problem for each withheld `TF_CLI_ARGS` variable that has an important option.
 
@@ -206,12 +219,13 @@ def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Wit
             yield Withheld.that(name, f"contains -{option}", stops=option in STOPPING)
 
 
-def _ignored_options(start: Start, variables: Mapping[str, str], withheld: Mapping[str, str]) -> Iterator[Withheld]:
+def _ignored_options(start: Start, withheld: Mapping[str, str], received: Mapping[str, str]) -> Iterator[Withheld]:
     """Yield a problem for an option that is set for `apply` or `destroy`, but not for `plan`.
 
     nyl applies a saved plan, so `TF_CLI_ARGS_apply=-target=x` has no effect even if the unit receives it. `variables`
     are both the withheld and the received ones.
     """
+    variables = {**withheld, **received}
     planned = {option for name in _cli_args_variables("plan") for option in options_in(variables.get(name, ""))}
     for command in _REPLACED_COMMANDS.get(start.operation, ()):
         name = f"{_CLI_ARGS}_{command}"
@@ -237,9 +251,13 @@ def _commands_after_init(start: Start) -> tuple[str, ...]:
     """Return `plan`, or the command that the user passed to `nyl exec`: `state` and `state_rm` for `state rm`."""
     if start.operation is not UnitOperation.NATIVE:
         return ("plan",)
-    first = next((index for index, word in enumerate(start.arguments) if not word.startswith("-")), 0)
-    words = list(takewhile(lambda word: not word.startswith("-"), start.arguments[first : first + 2]))
+    after_global_options = dropwhile(_is_option, start.arguments)
+    words = list(takewhile(lambda word: not _is_option(word), after_global_options))[:2]
     return tuple("_".join(words[:count]).replace("-", "_") for count in range(1, len(words) + 1))
+
+
+def _is_option(word: str) -> bool:
+    return word.startswith("-")
 
 
 def _cli_args_variables(*commands: str) -> list[str]:
