@@ -131,17 +131,18 @@ class GitCalls(Struct):
 def _start_at_once(
     arguments: Sequence[str], cwd: Path, variables: Mapping[str, str], _unset: frozenset[str]
 ) -> Process:
-    """Start Git with `Popen`. `variables` is its whole environment, so no variable has to be unset."""
+    """Start Git with `Popen` instead of GitPython. This replaces the whole environment, so nothing has to be unset."""
     return Popen(
         ["git", *arguments], cwd=cwd, env=variables, stdin=PIPE, stdout=PIPE, stderr=PIPE, start_new_session=True
     )
 
 
 class Gateway(Struct, frozen=True):
-    """Starts Git with a fixed environment. `unset` lists variables that Git must not inherit."""
+    """Starts Git with the environment `variables`."""
 
     variables: Mapping[str, str]
     unset: frozenset[str]
+    """The variables that Git must not inherit, such as GIT_DIR. GitPython would otherwise pass them on."""
     calls: GitCalls = msgspec.field(default_factory=GitCalls)
     start_git: Start = _start_at_once
     is_cancelled: Callable[[], bool] = lambda: False

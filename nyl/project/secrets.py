@@ -66,6 +66,7 @@ def secrets_provider(
     if config.has_placeholder:
         # The file or command depends on the environment, but none is selected, as in `nyl render`. The provider then
         # has no secrets. That is not an error, because Helm may be able to download a chart with its own credentials.
+        # `how_to_set` prints the following text after "set it in".
         where_to_set = "an environment's secrets, and set `NYL_ENVIRONMENT` to that environment's name"
         return _ReadOnce(read=dict, source=where_to_set)
     if config.provider is SecretsProviderKind.COMMAND:

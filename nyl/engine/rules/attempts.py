@@ -18,6 +18,7 @@ the field with `attempts_of`, which ignores void attempts. These functions updat
     start_record            before an execution
     with_teardown_copy      before the execution of a preview's script
     without_start           after a failure that had no effect
+    with_producers          to record more producers
     with_known_attempts     before the unit's condition is cleared or replaced
     without_void_attempts   after a success
     without_attempts        to discard the attempts, as for `nyl recover --unchanged`
@@ -50,7 +51,8 @@ def teardown_inputs(spec: Data) -> dict[str, Any]:
 def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
     """Return the attempts since a unit's receipt.
 
-    Older nyl releases did not store them, so `started` is also inferred from the unit's other records.
+    They are normally stored in `document.attempts`. Older nyl releases did not write that field, so `started` is also
+    inferred from the unit's uid, receipt and condition.
     """
     receipt = observed.receipt if observed else None
     attempts = _stored_attempts(document, receipt)
@@ -67,10 +69,10 @@ def has_attempt(document: DesiredUnit | None, observed: ObservedUnit | None) -> 
 
 
 def applied_states(document: DesiredUnit | None, observed: ObservedUnit | None) -> frozenset[str]:
-    """Return the Terraform states as the unit's last success wrote them, such as {"lineage 4f2a, serial 5"}.
+    """Return the lineage and serial of each Terraform state that the last success wrote: {"lineage 4f2a, serial 5"}.
 
-    Each of the unit's claims records one. The set is empty after an attempt or `nyl exec` (a `repair`), because even an
-    interrupted plan overwrites the claim with the serial that it finds, without checking that state's resources.
+    They are recorded in the unit's claims. A later attempt, even an interrupted plan, overwrites them with whichever
+    serial it finds. The result is therefore empty after an attempt, and after `nyl exec` (a `repair`).
     """
     if observed is None or observed.repair or has_attempt(document, observed):
         return frozenset()
@@ -123,7 +125,8 @@ def why_unproven(observed: ObservedUnit | None) -> str:
 def for_teardown(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document that a unit is torn down with.
 
-    A script deletes whatever its spec names, so it uses its last success. Other kinds track their resources.
+    A script deletes whatever its spec names, so it gets the spec of its last success. Other kinds, such as Terraform,
+    keep their own record of their resources, and get the newest document.
     """
     attempts = attempts_of(document, observed)
     if document.unit.kind != SCRIPT_KIND or attempts.succeeded is None:
@@ -216,7 +219,8 @@ def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> 
 def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document that replaces the start record of an execution which failed before its first effect.
 
-    `started` is that start record. `previous` and `observed` are from before the execution, so earlier attempts remain.
+    The argument `started` is that start record. `previous` and `observed` are from before the execution, so earlier
+    attempts remain.
     """
     if previous is None or not may_exist(previous, observed):
         # The unit has no resources, so it gives up its claims. None means that claims were not recorded at all.
@@ -264,7 +268,10 @@ def with_producers(document: DesiredUnit, observed: ObservedUnit | None, added: 
 
 
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Store the attempts in the document. The condition may be their only record, and is about to change."""
+    """Copy the result of `attempts_of` to `document.attempts`, before the unit's condition is cleared or replaced.
+
+    An attempt that was only inferred from that condition would otherwise be forgotten.
+    """
     if observed is None or observed.condition is None:
         return document
     attempts = attempts_of(document, observed)
@@ -293,7 +300,8 @@ def _with_earlier_spec(earlier: DesiredUnit, newest: DesiredUnit) -> DesiredUnit
         unit=newest.unit,
         former_names=former_names(newest),
         hold=newest.hold,
-        # These four fields describe the unit's removal.
+        # These four fields describe the unit's removal. `twin` is another unit that seems to have its resources, and
+        # `spared_since` is set if no commit removed it, as when a hotfix branches off before it was added.
         lifecycle=newest.lifecycle,
         deletion=newest.deletion,
         twin=newest.twin,
@@ -323,6 +331,7 @@ def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts
 
 
 def _inferred_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
+    """Return the attempts of a unit whose `attempts` field is missing or void."""
     receipt = observed.receipt if observed else None
     # A unit without a uid has never run, or was torn down. With a uid but no receipt, it may have started.
     ran_without_success = receipt is None and document.unit.uid is not None

@@ -96,6 +96,7 @@ class DeclaredTarget:
     @cached_property
     def objects(self) -> Mapping[ObjectKey, DeclaredObject]:
         """The objects of the Releases that can be rendered."""
+        # `object_keys` identifies each file's object from its path and namespace, and keeps the keys `(address, path)`.
         paths_and_namespaces = {
             (address, path): (path, self.releases[address].destination or "")
             for address, release in self._rendered.items()

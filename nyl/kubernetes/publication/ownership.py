@@ -122,7 +122,7 @@ def departure_warnings(old: TreeFiles, new: TreeFiles, neighbours: Iterable[Neig
 
 
 class _Comparison(Struct, frozen=True):
-    """Compares a target's update with its neighbours."""
+    """Compares a target's update with its neighbours. `diagnostics` is the entry point."""
 
     tree: RenderedTree
     old: TreeFiles
@@ -154,6 +154,7 @@ class _Comparison(Struct, frozen=True):
         return _with_assumption(conflicts, assumption)
 
     def _conflict(self, neighbour: Neighbour, key: ObjectKey) -> _Conflict | None:
+        """Classify an object of the new tree, or return None if there is no conflict to report."""
         is_added = key not in self.old.objects
         if key not in neighbour.files.objects:
             return _Conflict.DECLARED if is_added and key in neighbour.declared.objects else None
@@ -341,7 +342,11 @@ def _check_with_namespace_users(
     neighbours: Sequence[Neighbour],
     ignored: Collection[ObjectKey] = (),
 ) -> list[Diagnostic]:
-    """Call `check` with a function that lists the neighbours' Applications in a namespace."""
+    """Return the diagnostics of a check that needs to know who else uses a namespace.
+
+    `check` receives a function that returns, for example, `["argocd/web of DeploymentTarget prod"]` for `shop`. The
+    `ignored` objects, which this target deploys too, do not count as a neighbour's use of the namespace.
+    """
     diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
     if not diagnostics or assumption is None:
@@ -386,7 +391,7 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     application = found.application
     successor = application if _keeps_application(neighbour, application) else None
     is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
-    if is_rendered:
+    if is_rendered:  # The declarations are known, and no longer have the object.
         return False
     # The Release cannot be rendered, so guess. Before a move, users protect an object, for example with `Prune=false`.
     # An object that Argo CD would delete (`is_lost`) is therefore assumed to stay.
@@ -401,7 +406,8 @@ def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeA
     declared = neighbour.declared
     if key in declared.objects:
         return declared.applications.get(declared.objects[key].release.address)
-    # A matching Release that cannot be rendered is assumed to take the object, unless it is already published.
+    # The object may be in a Release that cannot be rendered. If such a Release has the name and namespace of
+    # `application`, and the neighbour has not published it yet, assume that the object is moving there.
     likely_owner = _unrendered_application(neighbour, application)
     is_published = any(str(child) == likely_owner for child in neighbour.files.children)
     return None if is_published else likely_owner
@@ -425,7 +431,10 @@ def _warn_about_moves(
     remaining_applications: Mapping[str, TreeApplication],
     staying_namespaces: Collection[ObjectKey],
 ) -> Iterator[Diagnostic]:
-    """Warn about objects that leave the tree `files`. `new_owners` describes the Application that each moves to."""
+    """Warn about objects that leave the tree `files`. `new_owners` describes the Application that each moves to.
+
+    The last two arguments are the Applications, by file, and the Namespaces that the tree still has after the move.
+    """
     owner_by_namespace = {key.namespace: owner for key, owner in new_owners.items()}
     moved: dict[TreeApplication, dict[str, str]] = {}
     for key, found in files.objects.items():

@@ -75,6 +75,7 @@ class CompiledReleases:
         self._rendered: set[ReleaseAddress] = set()
         self._releases: dict[ReleaseAddress, RenderedRelease] = {}
         self._bodies: dict[ReleaseAddress, bytes] = {}
+        """The concatenated contents of each Release's files."""
         self._scopes: dict[KindName, KindScope] = {}
         self._compile()
 
@@ -114,14 +115,15 @@ class CompiledReleases:
 
     def _load_cached(self) -> None:
         for address, record in self._cache.load(self._jobs).items():
-            # A run that may not copy files from the branch, such as a forced one, must not use cached copies either.
+            # `is_reused` marks files that were copied from the branch. A run that may not copy them, such as a forced
+            # one, must not take them from the cache either.
             if record.is_reused and self._published is None:
                 continue
             self._releases[address] = record.release
             self._scopes.update(record.release.scopes)
 
     def _has_old_scope(self, release: RenderedRelease) -> bool:
-        """Check whether a custom kind's scope differs from the one that the Release was rendered with."""
+        """Check whether a Release was rendered with an outdated scope for one of its custom kinds (`open_kinds`)."""
         return any(self._scopes.get(kind) != used_scope for kind, used_scope in release.open_kinds.items())
 
     def _render(self, jobs: Collection[ReleaseJob], published: PublishedReleases | None = None) -> None:

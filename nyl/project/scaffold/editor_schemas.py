@@ -8,6 +8,8 @@ nyl validates a resource after templating, and an editor before. Where nyl requi
 `resources_schema` therefore passes each schema through `_Converter`, which adds these alternatives.
 `configuration_schema` describes nyl.toml. Both use draft 7, the newest draft that both Taplo (for TOML) and older YAML
 language servers implement.
+
+A *reference* is always nyl's, as above. JSON Schema's own links are called `$ref`, and point to *definitions*.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -35,7 +37,7 @@ Schema = dict[str, Any]
 
 _DRAFT = "http://json-schema.org/draft-07/schema#"
 _MIN_SHARED_LENGTH = 400
-"""A field with a longer schema becomes a definition, which the kinds share."""
+"""A schema with at least this many characters of JSON becomes a definition, which the kinds share."""
 _COPIED_KEYWORDS = frozenset(
     {"description", "default", "examples", "type", "enum", "const", "required", "pattern", "minimum", "maximum"}
     | {"minLength", "maxLength", "minItems", "maxItems", "minProperties"}
@@ -61,8 +63,9 @@ _UNIT_REFERENCE = {
     "anyOf": [{"required": ["output"]}, {"required": ["artifact"]}],
     "maxProperties": 2,
 }
+"""Matches the content of a reference, such as `{unit: database, output: port}`."""
 _BASE_DEFINITIONS: Mapping[str, Schema] = {
-    # Any value, whose references are checked at every depth.
+    # Accepts any value, but rejects an unknown key in a reference at any depth, such as `{fromUnit: {unti: db}}`.
     "data": {
         "properties": {
             key: {
@@ -80,6 +83,7 @@ _BASE_DEFINITIONS: Mapping[str, Schema] = {
     "template": {"type": "string", "pattern": _TEMPLATE_TAG, "patternErrorMessage": "Invalid value."},
     # The YAML language server reads an unquoted `{{ x }}` as a mapping with one entry, which has no name.
     "expression": {"type": "object", "minProperties": 1, "additionalProperties": False},
+    # A mapping such as `{fromUnit: ...}`. Its content is checked by `data`.
     "reference": {
         "type": "object",
         "minProperties": 1,
@@ -286,14 +290,16 @@ class _Converter:
             if keyword in schema:
                 result[keyword] = self._convert_field(schema[keyword], entry)
         if "propertyNames" in schema:
+            # A mapping's key may be a template, but not a reference.
             key_position = replace(entry, references=(), texts=())
             result["propertyNames"] = self._convert_field(schema["propertyNames"], key_position)
-        if "prefixItems" in schema:
+        if "prefixItems" in schema:  # Draft 7 calls this `items`, and the remaining items `additionalItems`.
             result["additionalItems"] = result.get("items", True)
             result["items"] = [self._convert_field(item, entry) for item in schema["prefixItems"]]
         return result
 
     def _combinations(self, schema: Mapping[str, Any], position: _Position) -> Schema:
+        """Convert `allOf`, `if` and the like. In a field that allows templates, `oneOf` is relaxed to `anyOf`."""
         is_templated = position.is_in(position.templates)
         result: Schema = {}
         for keyword in ("allOf", "anyOf", "oneOf"):

@@ -38,6 +38,7 @@ _SIMPLE_TAG = re.compile(
 )
 """An expression, or a tag of a `for` or `if` block, without whitespace control and without `{`, `}` or `%` inside."""
 _TAG_OPEN = re.compile(r"\{\{|\{%|\{#(?<!\$\{#)")
+"""The start of any Jinja tag or comment. The shell's `${#name}` does not match."""
 _BLOCK_OPENERS = frozenset({"for", "if"})
 _BLOCK_CLOSERS = frozenset({"endfor", "endif"})
 
@@ -141,15 +142,15 @@ class TemplateEngine:
         self._compiled: dict[str, Template] = {}
 
     def at(self, context: Mapping[str, Any]) -> "TemplateContext":
-        """Bind template variables. Their values must not change afterwards."""
+        """Return a renderer with these template variables. Their values must not change afterwards."""
         return TemplateContext(self, context)
 
     def start(self) -> None:
-        """Reset the step count. All pieces of a template share one budget."""
+        """Start a new template by resetting the counters for its limits, which all its pieces share."""
         self._environment.steps = self._environment.allocated = 0
 
     def evaluate(self, text: str, context: Mapping[str, Any]) -> str:
-        """Render one piece. Raises TemplateFailed."""
+        """Render one piece to its final text instead of a draft. Raises TemplateFailed."""
         return self.insert(self.draft(text, context)).text
 
     def insert(self, draft: str) -> Insertion:
@@ -317,7 +318,11 @@ class TemplateContext:
         return lines[min(draft_line, len(lines)) - 1] if lines else 1
 
     def _trace_lines(self, text: str) -> list[int]:
-        """Return the source line of each line of the draft. A line made of several pieces maps to the first."""
+        """Return the source line of each line of the draft.
+
+        Several pieces can share a line of the draft, as `size: ` and `{{ values.size }}` do. Only the first piece adds
+        that line to the result.
+        """
         pieces = _split_template(text)
         if pieces is None:
             return self._engine.template_lines(text, self._context)
@@ -326,9 +331,9 @@ class TemplateContext:
         for piece in pieces:
             rendered = piece.text if piece.is_literal else self._render_piece(piece)
             newlines = rendered.count("\n")
-            # `offsets` are the lines of `rendered` that this piece maps, counted from 0. An earlier piece may have
-            # mapped the first one. If a tag leaves the last one empty, the next piece maps it.
+            # `offsets` are the lines of `rendered` to add, counted from 0. Skip line 0 if an earlier piece added it.
             first_offset = len(lines) - newlines_before
+            # If a tag's output ends with a newline or is empty, its last line is left for the next piece to add.
             maps_last_line = piece.is_literal or (rendered and not rendered.endswith("\n"))
             offsets = range(first_offset, newlines + 1 if maps_last_line else newlines)
             if piece.is_literal:
@@ -415,9 +420,12 @@ def _failed_line(traceback: TracebackType | None) -> int:
 
 @lru_cache(maxsize=64)
 def _split_template(text: str) -> tuple[Piece, ...] | None:
-    """Split a template into pieces, or return None if it must be rendered as a whole."""
+    """Split a template into pieces, or return None if it must be rendered as a whole.
+
+    Everything from `{% for %}` to its `{% endfor %}` is one piece, so pieces start and end only outside all blocks.
+    """
     pieces: list[Piece] = []
-    depth = 0
+    depth = 0  # the number of open blocks
     piece_start = tag_end = 0
     line = 1
     for match in _SIMPLE_TAG.finditer(text):
@@ -425,7 +433,7 @@ def _split_template(text: str) -> tuple[Piece, ...] | None:
             return None
         word = match["word"]
         if depth == 0:
-            if word is not None and word not in _BLOCK_OPENERS:
+            if word is not None and word not in _BLOCK_OPENERS:  # such as an `else` without an `if`
                 return None
             line = _append(pieces, text[tag_end : match.start()], line, is_literal=True)
             piece_start = match.start()

@@ -50,7 +50,9 @@ class PodInspector:
         self._refused_listings: set[tuple[str, str]] = set()
         """The listings that were forbidden or too large. They are not tried again."""
         self._requested_workloads: set[Resource] = set()
+        """The workloads that nyl tried to read. Those missing from `_objects` could not be read."""
         self._failed_hooks: dict[Resource, PodProblem] = {}
+        """The problems of Argo CD's sync hooks, which `_with_failed_hooks` remembers across retries."""
         self._failure: QueryFailed | None = None
         """The query that failed in the latest `explain`. Further queries are skipped, because each can take minutes."""
 
@@ -66,7 +68,7 @@ class PodInspector:
         return replace(rollout, findings=tuple(sorted(findings, key=lambda finding: -finding.state)))
 
     def explain_early(self, rollout: Rollout) -> Rollout:
-        """Explain only the findings whose Pods can be listed. After a failed query, skip this and return none."""
+        """Explain only the findings whose Pods can be listed. After a failed query, return an empty `Rollout`."""
         if self._failure:
             return Rollout()
         return self.explain(Rollout(tuple(filter(self._may_list_pods, rollout.findings))))
@@ -116,10 +118,12 @@ class PodInspector:
         return any(may_be_crash_looping(pod, self._now()) for pod in self._last_listing(namespace).pods)
 
     def _with_causes(self, finding: UnhealthyApplication) -> UnhealthyApplication:
-        has_cause = bool(finding.command)  # Only a Pod's problem sets the command.
+        """Read a finding's suspects and their Pods, and return the finding with their symptoms in its message."""
+        has_cause = bool(finding.command)  # Only a Pod's problem adds a suggested command to a finding.
         if has_cause or not finding.suspects:
             return finding
-        # Read the objects whose health Argo CD did not report, and the workloads, which lead to the Pods.
+        # `candidates` are the suspects that may have a health check. Of those, read the ones whose health Argo CD did
+        # not report, and the workloads, which lead to the Pods.
         wanted = [each for each in candidates(finding.suspects) if each.health is None or runs_pods(each)]
         if not self._failure:
             self._objects |= self._destination.read_resources(wanted)
@@ -148,7 +152,7 @@ class PodInspector:
         earlier = {each: self._failed_hooks[each] for each in finding.suspects if each in self._failed_hooks}
         if finding.is_retrying:
             for resource, problem in problems.items():
-                is_long_running = is_service(resource)
+                is_long_running = is_service(resource)  # a Deployment, StatefulSet or DaemonSet
                 if not is_long_running:
                     self._failed_hooks[resource] = PodProblem(f"{problem.text}; Argo CD has deleted that Job")
         return {**earlier, **problems}
@@ -170,7 +174,7 @@ class PodInspector:
             return False
         try:
             self._listings[namespace, resource] = self._destination.list_objects(namespace, resource, *options)
-        except QueryTooWide:
+        except QueryTooWide:  # access was denied, or the response was too large
             self._refused_listings.add((namespace, resource))
             line = f"Cannot list {resource} in namespace {namespace}, so a crash loop or its cause may go unnoticed"
             show_progress(self._destination.context, line)

@@ -64,7 +64,7 @@ class UnitRendering(Struct, frozen=True):
     fingerprint: str
     """A digest of the sources and values from which the tree was rendered."""
     readiness: tuple[str, ...]
-    """The result of `unmet_requirements`. It is empty if the unit is ready for a teardown."""
+    """The teardown requirements that are not met. It is empty if the unit is ready for a teardown."""
 
 
 def render_unit(
@@ -93,7 +93,8 @@ def render_unit(
 def render_completion(answers: CompletionCache, source: SourceProject) -> Completion:
     """Render the target, and return its spec with every input's value and the fingerprint. Raises NylError.
 
-    `answers` supplies the spec. It also caches the result, until one of the files that the rendering read changes.
+    `answers` is the unit's cache entry, and has its spec. The result is stored there, and stays valid until one of the
+    files that the rendering read changes.
     """
     source_files = RecordingTree(source.session.tree)
     with closing(replace(source.session, tree=source_files)) as session:

@@ -51,7 +51,10 @@ _INDIRECT_LOCATION: Mapping[str, Mapping[str, tuple[str, ...]]] = {
         "KUBE_CTX_CLUSTER": ("config_context_cluster", "host", "in_cluster_config"),
     },
 }
-"""Backend -> a variable that selects a state but that `state_location` omits -> the settings that override it."""
+"""The variables that select a state but that `state_location` omits, with the settings that override each.
+
+For example, `CONSUL_HTTP_ADDR` selects the state of the `consul` backend, unless the backend sets `address`.
+"""
 
 
 def preflight(program: str, start: Start, context: ExecutionContext) -> Preflight:
@@ -62,7 +65,8 @@ def preflight(program: str, start: Start, context: ExecutionContext) -> Prefligh
     problems = withheld_variables(program, start, context.variables, lambda: root.backend)
     problems = with_overrides(problems, start, context.variables, root.override)
     warnings = exposed_secrets(start.spec, lambda: root.module, start.secrets)
-    # A secret that this job lacks fails the unit, unless it is a `TF_VAR_` variable that Terraform would ignore.
+    # A job, such as a plan job, may lack GitHub secrets that the unit is deployed with. That fails the unit, except for
+    # the `unneeded` ones: `TF_VAR_` variables that Terraform would ignore.
     missing_secrets = (name for name in start.lacking if name.startswith("TF_VAR_"))
     unneeded = (name for name in missing_secrets if not _sets_input_variable(name, start.spec, lambda: root.module))
     return Preflight(tuple(problems), tuple(warnings), tuple(unneeded))
@@ -222,15 +226,15 @@ def _withheld_options(start: Start, withheld: Mapping[str, str]) -> Iterator[Wit
 def _ignored_options(start: Start, withheld: Mapping[str, str], received: Mapping[str, str]) -> Iterator[Withheld]:
     """Yield a problem for an option that is set for `apply` or `destroy`, but not for `plan`.
 
-    nyl applies a saved plan, so `TF_CLI_ARGS_apply=-target=x` has no effect even if the unit receives it. `variables`
-    are both the withheld and the received ones.
+    nyl applies a saved plan, so `TF_CLI_ARGS_apply=-target=x` has no effect even if the unit receives it.
     """
     variables = {**withheld, **received}
     planned = {option for name in _cli_args_variables("plan") for option in options_in(variables.get(name, ""))}
     for command in _REPLACED_COMMANDS.get(start.operation, ()):
         name = f"{_CLI_ARGS}_{command}"
         options = _non_default_options(options_in(start.runner.get(name, "")), start.operation) - planned
-        # `SCOPE` are the options, such as -target, that `apply` accepts with a saved plan but ignores.
+        # If the unit receives the variable, report only the `SCOPE` options, such as -target, which `apply` accepts
+        # with a saved plan but ignores. `STOPPING` also has those that set values or the state, such as -var.
         reported = STOPPING if name in withheld else SCOPE
         if option := _first_present(reported, options):
             problem = f"{name} contains -{option}, which has no effect on the saved plan that nyl applies"
