@@ -38,34 +38,35 @@ def cancelling_signals(cancel: Callable[[int], None]) -> Iterator[None]:
             return
         # SIGHUP counts only as the first signal. When a terminal closes, both the shell and the kernel send it, and
         # that is not a request to end the grace period.
-        if received_at and number not in (signal.SIGINT, signal.SIGTERM):
+        is_sighup = number not in (signal.SIGINT, signal.SIGTERM)  # Windows has no `signal.SIGHUP`
+        if is_sighup and received_at:
             return
         received_at[number] = now
         cancel(number)
 
     with restoring_signals():
-        for signum in _TERMINATION_SIGNALS:
-            if signal.getsignal(signum) is not signal.SIG_IGN:
-                signal.signal(signum, handle)
+        for number in _TERMINATION_SIGNALS:
+            if signal.getsignal(number) is not signal.SIG_IGN:
+                signal.signal(number, handle)
         yield
 
 
 @contextmanager
 def restoring_signals() -> Iterator[None]:
     """Restore the handlers of the termination signals after the block. Requires the main thread."""
-    before = {signum: signal.getsignal(signum) for signum in _TERMINATION_SIGNALS}
+    before = {number: signal.getsignal(number) for number in _TERMINATION_SIGNALS}
     try:
         yield
     finally:
-        for signum, handler in before.items():
-            signal.signal(signum, handler)
+        for number, handler in before.items():
+            signal.signal(number, handler)
 
 
 def ignore_signals() -> None:
     """Ignore termination signals while the result is reported. Has no effect outside the main thread."""
     if threading.current_thread() is threading.main_thread():
-        for signum in _TERMINATION_SIGNALS:
-            signal.signal(signum, signal.SIG_IGN)
+        for number in _TERMINATION_SIGNALS:
+            signal.signal(number, signal.SIG_IGN)
 
 
 @contextmanager
@@ -81,17 +82,17 @@ def interrupting_signals() -> Iterator[None]:
 
     is_main_thread = threading.current_thread() is threading.main_thread()
     unhandled = [
-        signum for signum in _TERMINATION_SIGNALS if is_main_thread and signal.getsignal(signum) is signal.SIG_DFL
+        number for number in _TERMINATION_SIGNALS if is_main_thread and signal.getsignal(number) is signal.SIG_DFL
     ]
     try:
-        for signum in unhandled:
-            signal.signal(signum, interrupt)
+        for number in unhandled:
+            signal.signal(number, interrupt)
         with _waking_main_thread() if is_main_thread and hasattr(signal, "pthread_kill") else nullcontext():
             yield
     finally:
-        for signum in unhandled:
-            if signal.getsignal(signum) is interrupt:
-                signal.signal(signum, signal.SIG_DFL)
+        for number in unhandled:
+            if signal.getsignal(number) is interrupt:
+                signal.signal(number, signal.SIG_DFL)
 
 
 @contextmanager
@@ -105,6 +106,7 @@ def _waking_main_thread() -> Iterator[None]:
     has run. Python runs all pending handlers together, so the termination signal is then handled too.
     """
     main = threading.get_ident()
+    read_end, write_end = os.pipe()
     needs_waking = False
 
     def acknowledge(_number: int, _frame: FrameType | None) -> None:
@@ -121,7 +123,6 @@ def _waking_main_thread() -> Iterator[None]:
                     signal.pthread_kill(main, signal.SIGURG)
                     time.sleep(_WAKE_INTERVAL_SECONDS)
 
-    read_end, write_end = os.pipe()
     os.set_blocking(write_end, False)
     previous_handler = signal.signal(signal.SIGURG, acknowledge)
     # Python writes each signal's number to this pipe as one byte, whichever thread receives the signal.

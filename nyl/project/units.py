@@ -33,33 +33,29 @@ COMMON_REFERENCE_FIELDS = ("/env/values",)
 REFERENCE_KEYS = frozenset({"fromUnit", "fromPromotion"})
 """The keys that make a mapping in a unit's spec a reference."""
 
-_MIN_SIMILARITY = 0.85
-"""High enough that `formUnit` counts as a typo of a reference key, and `fromProduction` does not."""
 
+SCRIPT_KIND = "Command"
+"""The kind whose effects nyl can neither plan nor track."""
+TERRAFORM_KINDS = ("Terraform", "OpenTofu")
+IMAGE_KIND = "OciImage"
+PUBLICATION_KIND = "KubernetesPublication"
+DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
+"""A spec field that nyl adds to a Terragrunt unit, to stop the teardown of the units that it depends on.
 
-def intended_reference_key(key: str, body: object) -> str | None:
-    """Return `fromUnit` or `fromPromotion` if the mapping entry `key: body` is a misspelt reference.
+It lists the directories of the `dependency` blocks for which neither the unit's environment nor its `dependsOn` has a
+unit. Suppose that `app` depends on `../net`, and the file that declares the unit `net` is deleted. `app` no longer has
+a dependency on `net`, but this field lists the directory, so nyl does not tear down `net`.
+"""
+DEPENDENCY_RESOURCES = "dependsOnResources"
+"""A spec field in which nyl lists the resources that a unit reads, but that belong to no declared unit.
 
-    `formUnit: {unit: db, output: host}` is one. The key must be similar and the body must look like that of a
-    reference, so `from_unit: kg` remains ordinary data.
-    """
-    if isinstance(body, list) and body:  # a list is judged by its first item
-        body = body[0]
-    if not isinstance(body, Mapping) or key in REFERENCE_KEYS:
-        return None
-    if "unit" in body and any(str(name).startswith(("output", "artifact")) for name in body):
-        intended = "fromUnit"
-        # A body with exactly these two fields needs no similar key, as in `fromOutput: {unit: db, output: host}`.
-        if key.startswith("from") and key != "from" and len(body) == 2:
-            return intended
-    elif body.keys() in ({"value"}, {"path", "value"}) and isinstance(body["value"], str):
-        intended = "fromPromotion"
-    else:
-        return None
-    from difflib import SequenceMatcher
+For example, the unit may read the Terraform state of a removed or disabled unit, whose teardown must then wait.
+"""
+INFERRED = "inferred"
+"""Marks a `dependsOn` entry that nyl added: `{unit: net, inferred: true}`.
 
-    letters = "".join(filter(str.isalpha, key.lower()))
-    return intended if SequenceMatcher(None, letters, intended.lower()).ratio() >= _MIN_SIMILARITY else None
+Each producer in `RenderedUnit.inferred` gets such an entry, so that the spec in nyl's state shows the dependency too.
+"""
 
 
 class DeletionPolicy(StrEnum):
@@ -103,44 +99,6 @@ class AttestationDeclaration(Struct, frozen=True):
 
     external: bool = False
     """Whether `nyl attest` reports it instead of the driver."""
-
-
-def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclaration]:
-    """Return the attestations that a spec declares, by name."""
-    field = spec.get("attestations")
-    if not isinstance(field, list):  # A kind may define its own field with this name.
-        return {}
-    entries = (entry for entry in field if isinstance(entry, dict) and "name" in entry)
-    return {entry["name"]: AttestationDeclaration(entry.get("from") == "external") for entry in entries}
-
-
-SCRIPT_KIND = "Command"
-"""The kind whose effects nyl can neither plan nor track."""
-TERRAFORM_KINDS = ("Terraform", "OpenTofu")
-IMAGE_KIND = "OciImage"
-PUBLICATION_KIND = "KubernetesPublication"
-DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
-"""A spec field that nyl adds to a Terragrunt unit, to stop the teardown of the units that it depends on.
-
-It lists the directories of the `dependency` blocks for which neither the unit's environment nor its `dependsOn` has a
-unit. Suppose that `app` depends on `../net`, and the file that declares the unit `net` is deleted. `app` no longer has
-a dependency on `net`, but this field lists the directory, so nyl does not tear down `net`.
-"""
-DEPENDENCY_RESOURCES = "dependsOnResources"
-"""A spec field in which nyl lists the resources that a unit reads, but that belong to no declared unit.
-
-For example, the unit may read the Terraform state of a removed or disabled unit, whose teardown must then wait.
-"""
-INFERRED = "inferred"
-"""Marks a `dependsOn` entry that nyl added: `{unit: net, inferred: true}`.
-
-Each producer in `RenderedUnit.inferred` gets such an entry, so that the spec in nyl's state shows the dependency too.
-"""
-
-
-def qualified_directory(url: str | None, path: str) -> str:
-    """Return `URL//path` for a directory in another repository, or only `path` if `url` is None."""
-    return path if url is None else f"{comparable_url(url)}//{path}"
 
 
 class UnitAddress(Struct, frozen=True):
@@ -256,6 +214,14 @@ class RenderedUnit(Struct, frozen=True):
         return unit_attestations(self.spec)
 
 
+class RenderedKind(Struct, frozen=True):
+    """The inputs for rendering a kind's units: the kind, its defaults from nyl.toml, and a cache key for both."""
+
+    kind: UnitKind
+    defaults: Mapping[str, Any]
+    digest: str
+
+
 def moved_from(spec: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the names in a spec's `movedFrom`, which is one name or a list."""
     names = spec.get("movedFrom") or ()
@@ -267,9 +233,44 @@ def is_forward_only(spec: Mapping[str, Any]) -> bool:
     return spec.get("forwardOnly") is True
 
 
-class RenderedKind(Struct, frozen=True):
-    """The inputs for rendering a kind's units: the kind, its defaults from nyl.toml, and a cache key for both."""
+def unit_attestations(spec: Mapping[str, Any]) -> dict[str, AttestationDeclaration]:
+    """Return the attestations that a spec declares, by name."""
+    field = spec.get("attestations")
+    if not isinstance(field, list):  # A kind may define its own field with this name.
+        return {}
+    entries = (entry for entry in field if isinstance(entry, dict) and "name" in entry)
+    return {entry["name"]: AttestationDeclaration(entry.get("from") == "external") for entry in entries}
 
-    kind: UnitKind
-    defaults: Mapping[str, Any]
-    digest: str
+
+def qualified_directory(url: str | None, path: str) -> str:
+    """Return `URL//path` for a directory in another repository, or only `path` if `url` is None."""
+    return path if url is None else f"{comparable_url(url)}//{path}"
+
+
+_MIN_SIMILARITY = 0.85
+"""High enough that `formUnit` counts as a typo of a reference key, and `fromProduction` does not."""
+
+
+def intended_reference_key(key: str, body: object) -> str | None:
+    """Return `fromUnit` or `fromPromotion` if the mapping entry `key: body` is a misspelt reference.
+
+    `formUnit: {unit: db, output: host}` is one. The key must be similar and the body must look like that of a
+    reference, so `from_unit: kg` remains ordinary data.
+    """
+    if isinstance(body, list) and body:  # a list is judged by its first item
+        body = body[0]
+    if not isinstance(body, Mapping) or key in REFERENCE_KEYS:
+        return None
+    if "unit" in body and any(str(name).startswith(("output", "artifact")) for name in body):
+        intended = "fromUnit"
+        # A body with exactly these two fields needs no similar key, as in `fromOutput: {unit: db, output: host}`.
+        if key.startswith("from") and key != "from" and len(body) == 2:
+            return intended
+    elif body.keys() in ({"value"}, {"path", "value"}) and isinstance(body["value"], str):
+        intended = "fromPromotion"
+    else:
+        return None
+    from difflib import SequenceMatcher
+
+    letters = "".join(filter(str.isalpha, key.lower()))
+    return intended if SequenceMatcher(None, letters, intended.lower()).ratio() >= _MIN_SIMILARITY else None

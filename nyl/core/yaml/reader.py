@@ -133,16 +133,16 @@ class Reader:
             return self._expand_alias(event, depth)
         if depth >= self._depth_limit:
             self._reject(f"it is nested more than {self._depth_limit} levels deep", _line(event), "flatten the data")
-        if event.tag not in _COLLECTION_TAGS and not self._ignores_tag(event):
+        if event.tag not in _COLLECTION_TAGS and not self._tolerate_tag(event):
             self._reject_tag(event)
-        nodes_at_start = self._node_count
+        node_number = self._node_count
         if kind is MappingStartEvent:
             mapping = self._mapping(parser, depth + 1)
-            return mapping if event.anchor is None else self._record_anchor(event, nodes_at_start, mapping)
+            return mapping if event.anchor is None else self._record_anchor(event, node_number, mapping)
         items = []
         while type(child := parser.get_event()) is not SequenceEndEvent:
             items.append(self._value(parser, child, depth + 1))
-        return self._record_anchor(event, nodes_at_start, items)
+        return self._record_anchor(event, node_number, items)
 
     def _mapping(self, parser: Any, depth: int) -> dict[str, Any]:
         result: dict[str, Any] = {}
@@ -151,36 +151,32 @@ class Reader:
             # PyYAML sets `implicit[0]` if a scalar's type follows from its text, as for a plain one without a tag.
             is_implicit = type(event) is ScalarEvent and event.implicit[0]
             if is_implicit and event.value == "<<" and self._rules.merges:
-                merged = self._merged(event, self._value(parser, parser.get_event(), depth))
-                # In YAML, explicit keys always win. kubectl lets a merge override the keys before it.
-                follows_yaml_spec = isinstance(self._rules, StrictRules)
-                protected_keys = key_events if follows_yaml_spec else ()
-                result |= {key: value for key, value in merged.items() if key not in protected_keys}
+                result |= self._read_merge(parser, event, depth, explicit_keys=key_events)
                 continue
             if is_implicit and event.anchor is None and event.value in self._literal_keys:
                 key = event.value
                 self._node_count += 1
             else:
                 key = self._key(parser, event, depth)
-            if key in key_events and self._on_duplicate is not None:
-                self._on_duplicate(key, _line(event) + self._offset)
-            elif key in key_events:
-                first = _line(key_events[key]) + self._offset
-                again = _line(event) + self._offset
-                self._reject(
-                    f"duplicate key {key!r} on line {first} and line {again}",
-                    _line(event),
-                    "remove one of the duplicate keys",
-                    malformed=True,
-                )
+            if key in key_events:
+                self._report_duplicate(key, key_events[key], event)
             key_events[key] = event
             self._key_path.append(key)
             result[key] = self._value(parser, parser.get_event(), depth)
             self._key_path.pop()
         return result
 
-    def _merged(self, event: Any, value: Any) -> dict[str, Any]:
-        """Combine the mappings of `<<: *a` or `<<: [*a, *b]`. Earlier mappings take precedence."""
+    def _report_duplicate(self, key: str, first_event: Any, event: Any) -> None:
+        line = _line(event) + self._offset
+        if self._on_duplicate is not None:
+            self._on_duplicate(key, line)
+            return
+        reason = f"duplicate key {key!r} on line {_line(first_event) + self._offset} and line {line}"
+        self._reject(reason, _line(event), "remove one of the duplicate keys", malformed=True)
+
+    def _read_merge(self, parser: Any, event: Any, depth: int, explicit_keys: Collection[str]) -> dict[str, Any]:
+        """Return the entries that `<<: *a` or `<<: [*a, *b]` sets. Earlier mappings take precedence."""
+        value = self._value(parser, parser.get_event(), depth)
         merged: dict[str, Any] = {}
         for mapping in reversed(value if isinstance(value, list) else [value]):
             if not isinstance(mapping, dict):
@@ -188,7 +184,10 @@ class Reader:
                     "<< takes a mapping or a list of mappings", _line(event), "write `<<: *anchor`", malformed=True
                 )
             merged |= mapping
-        return merged
+        # In YAML, explicit keys always win. kubectl lets a merge override the keys before it.
+        follows_yaml_spec = isinstance(self._rules, StrictRules)
+        protected_keys = explicit_keys if follows_yaml_spec else ()
+        return {key: item for key, item in merged.items() if key not in protected_keys}
 
     def _key(self, parser: Any, event: Any, depth: int) -> str:
         if type(event) is ScalarEvent and event.implicit[0] and not event.style:
@@ -208,8 +207,9 @@ class Reader:
 
     def _scalar(self, event: Any, depth: int) -> Any:
         try:
-            if not event.implicit[0] and event.tag is not None and event.tag not in _STRING_TAGS:
-                return event.value if self._ignores_tag(event) else self._rules.tagged(event.tag, event.value)
+            has_tag = event.tag is not None and not event.implicit[0]
+            if has_tag and event.tag not in _STRING_TAGS:
+                return event.value if self._tolerate_tag(event) else self._rules.tagged(event.tag, event.value)
             if event.tag in _STRING_TAGS or event.style:  # a quoted or block scalar has a style
                 return event.value
             if self._text_fields and self._stays_text(event.value, depth):
@@ -218,7 +218,7 @@ class Reader:
         except ScalarRefused as error:
             self._reject(str(error), _line(event), error.fix)
 
-    def _ignores_tag(self, event: Any) -> bool:
+    def _tolerate_tag(self, event: Any) -> bool:
         if self._on_unknown_tag is None or event.tag in _TYPE_TAGS:
             return False
         self._on_unknown_tag(event.tag, _line(event) + self._offset)
@@ -236,10 +236,10 @@ class Reader:
         # A mapping's value keeps its type, unless it is a number such as `+2`, which would be printed as `2`.
         return loses_spelling(text)
 
-    def _record_anchor(self, event: Any, nodes_at_start: int, value: Any) -> Any:
-        """Return `value`, and store it if it has an anchor. `nodes_at_start` includes the value's own node."""
+    def _record_anchor(self, event: Any, node_number: int, value: Any) -> Any:
+        """Return `value`, and store it if it has an anchor. `node_number` includes the value's own node."""
         if event.anchor is not None and type(event) is not AliasEvent:
-            self._anchors[event.anchor] = (value, self._node_count - nodes_at_start + 1)
+            self._anchors[event.anchor] = (value, self._node_count - node_number + 1)
         return value
 
     def _expand_alias(self, event: Any, depth: int) -> Any:

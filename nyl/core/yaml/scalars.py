@@ -148,14 +148,14 @@ class StoredRules(StrictRules):
 
 def plain_value(text: str) -> Any:
     """Resolve an unquoted scalar. Raises ScalarRefused for an ambiguous or non-finite number."""
-    if not text or text in _NULL_OR_BOOLEAN:
+    if text in _NULL_OR_BOOLEAN:
         return _NULL_OR_BOOLEAN[text]
     if text[0] not in _NUMBER_STARTS:
         return text
     if ambiguous := _AMBIGUOUS.fullmatch(text):
         kind = str(ambiguous.lastgroup)
-        meant = _unambiguous_spelling(text, kind)
-        raise ScalarRefused(f"{text} is ambiguous: it could be a decimal number or {_MEANINGS[kind]}", meant)
+        as_number = _unambiguous_spelling(text, kind)
+        raise ScalarRefused(f"{text} is ambiguous: it could be a decimal number or {_MEANINGS[kind]}", as_number)
     if _INTEGER.fullmatch(text):
         return _integer(text)
     if _NOT_FINITE.fullmatch(text):
@@ -168,9 +168,15 @@ def loses_spelling(text: str) -> bool:
 
     That is true of `0755`, `0xFF` and `1.50`, but not of `42`, `3.0`, `true` or `abc`.
     """
-    if _FLOAT.fullmatch(text) and _round_trips(text, float(text)):
+    if text in _NULL_OR_BOOLEAN:
         return False
-    return text not in _NULL_OR_BOOLEAN and changes_type(text, StrictRules())
+    try:
+        value = plain_value(text)
+    except ScalarRefused:
+        return True
+    if isinstance(value, float):
+        return not _round_trips(text, value)
+    return str(value) != text
 
 
 def float_text(value: float) -> str:

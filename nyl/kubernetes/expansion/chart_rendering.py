@@ -38,57 +38,6 @@ from nyl.kubernetes.expansion.ordering import in_stable_order
 from nyl.kubernetes.model.manifests import KEEP_LIVE_SECRET, Manifest
 from nyl.kubernetes.model.yaml_reading import read_values, strings_in
 
-_HIGH_ENTROPY = (
-    "now|ago|date|dateInZone|date_in_zone|htmlDate|htmlDateInZone|unixEpoch|"
-    "randAlpha|randAlphaNum|randAscii|randNumeric|randBytes|uuidv4|"
-    "genPrivateKey|genCA|genCAWithKey|genSelfSignedCert|genSelfSignedCertWithKey|genSignedCert|genSignedCertWithKey|"
-    "htpasswd|bcrypt|encryptAES|getHostByName"
-)
-"""Nondeterministic template functions for which one repeat render is enough to show a difference."""
-_LOW_ENTROPY = "keys|values|shuffle|randInt"
-"""Functions with few possible results, so that two renders can match by chance. `keys` and `values` vary in order."""
-
-# These expressions parse Go templates. An *action* is the text from `{{` to `}}`.
-_GO_STRING = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
-_ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_GO_STRING})*))""", re.DOTALL)
-"""A comment, or an action without its closing braces. The group `code` is set only for an action."""
-_ARGUMENTS = rf"""(?>(?:[^|()"`']|{_GO_STRING}|\((?:[^()"`']|{_GO_STRING})*\))*)"""
-"""A call's arguments, up to the next `|` or unmatched `)`."""
-_PIPE_IGNORING_ORDER = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
-_ORDER_IGNORED = (
-    rf"(?:keys|values)(?={_ARGUMENTS}{_PIPE_IGNORING_ORDER})"
-    rf"""|(?:sortAlpha|len|empty|has\s+(?:[\w.$]+|"[\w./-]*"))\s+\(\s*(?:keys|values)(?={_ARGUMENTS}\))"""
-)
-"""Calls whose order cannot affect the output, such as `keys .Values.env | sortAlpha` and `len (keys .Values.env)`."""
-_MAP_LISTING = (
-    r"(?P<listing>(?:\{\{-?|[(=]|\b(?:range|if|with)\s)\s*(?:keys|values))\s+(?P<map>[.$][\w.]*)(?=\s*(?:[|)]|-?\Z))"
-)
-"""A call such as `range keys .Values.env`, which is deterministic if the map has at most one entry."""
-_TOKEN = re.compile(
-    rf"(?P<literal>{_GO_STRING})|{_MAP_LISTING}(?!\s*{_PIPE_IGNORING_ORDER})"
-    rf"|(?<![\w.$])(?:{_ORDER_IGNORED}|(?P<call>{_HIGH_ENTROPY}|{_LOW_ENTROPY}))\b",
-    re.DOTALL,
-)
-"""Finds a string (group `literal`), a `_MAP_LISTING` (`listing` and `map`) or another nondeterministic call (`call`).
-
-A match without any group is an `_ORDER_IGNORED` call, which needs no rewriting.
-"""
-_FUNCTION_NAMES = frozenset(f"{_HIGH_ENTROPY}|{_LOW_ENTROPY}".encode().split(b"|"))
-_WORDS_ONLY = re.sub(rb"\W", b" ", bytes(range(256)))
-"""A `bytes.translate` table that turns punctuation into spaces. It finds words much faster than a regex."""
-_ACTION = re.compile(r"\{\{(?!-?\s*/\*).*?\}\}", re.DOTALL)
-"""A whole action that is not a comment. Unlike `_ACTION_CODE`, it ends at the first `}}`, even inside a string."""
-_REPEATS_BY_FUNCTION = {
-    re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count
-    for functions, count in ((_LOW_ENTROPY, 4), (_HIGH_ENTROPY, 1))
-}
-"""The number of repeat renders for a template that calls one of the functions. The first match applies."""
-_NOW = re.compile(r"\"(?:\\.|[^\"\\])*\"|`[^`]*`|(?<![\w.$])now\b(?!\s*:=)")
-"""Matches a call of `now`. It also matches whole strings, so that the word is not found inside one."""
-_PAST_DATE = '(toDate "2006-01-02 15:04:05" "2001-02-03 04:05:06")'
-_TEMPLATE_OR_SUBCHART = re.compile(r"(?:charts/[^/]+/)*(?:templates/.*|charts/[^/]+\.tgz)")
-"""The paths that may be rewritten. A chart can read its other files through `.Files`, so they must stay unchanged."""
-_DOCUMENTATION = (".md", ".md.gotmpl")
 _DOCUMENT_START = re.compile(r"^---\n(?=# Source: )", re.MULTILINE)
 _SOURCE_COMMENT = re.compile(r"# Source: (.*)")
 _MAX_PROBES = 10
@@ -162,7 +111,8 @@ class ChartRenderer:
             except _RemoteSchema:
                 # A schema only validates the values, so the output is the same without it.
                 output = self._render(replace(call, options=(*call.options, _SKIP_SCHEMA)), variants)
-            if not variants:
+            is_stable = not variants
+            if is_stable:
                 self._outputs.put(key, output)
         if warnings is not None:
             warnings.extend(_warnings(call, output))
@@ -284,24 +234,47 @@ class ChartRenderer:
         return hashlib.sha256(json.dumps(facts).encode()).hexdigest()
 
 
-def guard_template(text: str) -> tuple[str, list[str]]:
-    """Replace nondeterministic calls with `fail`. Also return string literals that may pass such calls to `tpl`."""
-    literals: list[str] = []
-
-    def guard_token(token: re.Match[str]) -> str:
-        if token["literal"]:
-            literals.append(token["literal"])
-        if token["map"]:
-            # The new argument evaluates to the map if it has fewer than two entries, and fails otherwise.
-            return token.expand(r"\g<listing> (and (or (lt (len \g<map>) 2) (fail)) \g<map>)")
-        return "fail" if token["call"] else token[0]
-
-    return _replace_tokens(text, guard_token), literals
+def values_text(values: Mapping[str, Any]) -> str:
+    """Encode values as JSON, escaping characters that Helm's YAML parser would misread, such as line breaks."""
+    text = json.dumps(values, ensure_ascii=False, sort_keys=True)
+    return _MISREAD_BY_HELM.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
-def reverse_map_order(text: str) -> str:
-    """Rewrite calls such as `keys .Values.env` to `keys .Values.env | reverse`."""
-    return _replace_tokens(text, lambda token: f"{token[0]} | reverse" if token["map"] else token[0])
+def _arguments(call: ChartCall, folder: Path, values: Iterable[Path]) -> list[str]:
+    arguments = ["template", call.release, str(folder), "--namespace", call.namespace, *call.options]
+    for path in values:
+        arguments += ["--values", str(path)]
+    if call.kube_version is not None:
+        # Helm 3 and 4 expose 1.31 to charts differently, but agree on 1.31.0.
+        is_short = _SHORT_VERSION.fullmatch(call.kube_version)
+        arguments += ["--kube-version", f"{call.kube_version}.0" if is_short else call.kube_version]
+    for version in call.api_versions:
+        arguments += ["--api-versions", version]
+    return arguments
+
+
+def _render_error(call: ChartCall, reason: str, undeclared: Sequence[str]) -> NylError:
+    fix = "correct the values or the chart; run `helm template` with the same values to reproduce the error"
+    if undeclared:
+        fix = f"if the cluster has {', '.join(undeclared)}, {declare_fix(call.cluster, 'apiVersions')}; otherwise {fix}"
+    message = f"{call.location}: {call.title}: helm cannot render the chart {call.reference}: {reason}"
+    return NylError(Code.CHART_FAILED, message, fix, location=call.location)
+
+
+def _warnings(call: ChartCall, output: _Output) -> Iterator[Diagnostic]:
+    def warning(problem: str, fix: str) -> Diagnostic:
+        message = f"{call.location}: {call.title}: the chart {call.reference} {problem}."
+        return Diagnostic(Code.MANIFEST_WARNING, message, fix, Severity.WARNING, location=call.location)
+
+    if output.skips_schema:
+        problem = "is rendered without validating its values, because a values.schema.json in it refers to a URL"
+        yield warning(problem, "to validate them, run `helm template` with the same values")
+    if output.undeclared_apis:
+        problem = f"is rendered as if the cluster had no {', '.join(output.undeclared_apis)}"
+        yield warning(problem, declare_fix(call.cluster, "apiVersions"))
+    if call.cluster and not call.kube_version and any(".KubeVersion" in text for text in _template_texts(call.content)):
+        problem = "reads the Kubernetes version, and gets Helm's default instead of the cluster's"
+        yield warning(problem, declare_fix(call.cluster, "kubeVersion"))
 
 
 def stable_objects(
@@ -335,9 +308,226 @@ def _varying_objects(renders: Sequence[Sequence[Manifest]]) -> list[Manifest]:
     return varying
 
 
+def _is_test_hook(manifest: Manifest) -> bool:
+    events = {event.strip().lower() for event in manifest.annotation("helm.sh/hook").split(",")}
+    return events <= {"test", "test-success", "test-failure"} and not manifest.annotation("argocd.argoproj.io/hook")
+
+
+def differing_templates(first: bytes, second: bytes) -> list[str]:
+    """Return the names of the templates whose output differs. Output without a source comment is named `?`."""
+    one = _by_template(first)
+    other = _by_template(second)
+    return sorted(name for name in one.keys() | other.keys() if one.get(name) != other.get(name))
+
+
+def _by_template(output: bytes) -> dict[str, list[str]]:
+    documents: dict[str, list[str]] = {}
+    for part in _DOCUMENT_START.split(output.decode(errors="replace")):
+        source = _SOURCE_COMMENT.match(part)
+        documents.setdefault(source.group(1) if source else "?", []).append(part)
+    return documents
+
+
+def _unstable_error(call: ChartCall, templates: Iterable[str]) -> NylError:
+    return NylError(
+        Code.CHART_UNSTABLE,
+        f"{call.location}: {call.title}: the chart {call.reference} renders differently each time in "
+        f"{', '.join(templates)}, because it uses random values, generated certificates or the current time.",
+        "leave out a generated Secret entirely, with a value such as `existingSecret` or with `$patch: delete` in "
+        "`spec.patches`; in other objects, patch the varying field, such as a checksum annotation, to a fixed value; "
+        f"{KEEP_LIVE_SECRET}",
+        location=call.location,
+    )
+
+
+_HIGH_ENTROPY = (
+    "now|ago|date|dateInZone|date_in_zone|htmlDate|htmlDateInZone|unixEpoch|"
+    "randAlpha|randAlphaNum|randAscii|randNumeric|randBytes|uuidv4|"
+    "genPrivateKey|genCA|genCAWithKey|genSelfSignedCert|genSelfSignedCertWithKey|genSignedCert|genSignedCertWithKey|"
+    "htpasswd|bcrypt|encryptAES|getHostByName"
+)
+"""Nondeterministic template functions for which one repeat render is enough to show a difference."""
+_LOW_ENTROPY = "keys|values|shuffle|randInt"
+"""Functions with few possible results, so that two renders can match by chance. `keys` and `values` vary in order."""
+_ACTION = re.compile(r"\{\{(?!-?\s*/\*).*?\}\}", re.DOTALL)
+"""A whole action that is not a comment. Unlike `_ACTION_CODE`, it ends at the first `}}`, even inside a string."""
+_REPEATS_BY_FUNCTION = {
+    re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count
+    for functions, count in ((_LOW_ENTROPY, 4), (_HIGH_ENTROPY, 1))
+}
+"""The number of repeat renders for a template that calls one of the functions. The first match applies."""
+_TEMPLATE_OR_SUBCHART = re.compile(r"(?:charts/[^/]+/)*(?:templates/.*|charts/[^/]+\.tgz)")
+"""The paths that may be rewritten. A chart can read its other files through `.Files`, so they must stay unchanged."""
+_DOCUMENTATION = (".md", ".md.gotmpl")
+
+
 def renderings_to_compare(content: ChartContent, values: Mapping[str, Any]) -> int:
     """Return the number of repeat renders needed: 0 unless a template or value uses a nondeterministic function."""
     return max((_repeats_needed(text) for text in (*_template_texts(content), *strings_in(values))), default=0)
+
+
+def _repeats_needed(text: str) -> int:
+    if "{{" not in text:
+        return 0
+    actions = "\n".join(_ACTION.findall(text))
+    return next((count for calls, count in _REPEATS_BY_FUNCTION.items() if calls.search(actions)), 0)
+
+
+def _may_vary(text: str) -> bool:
+    """Check whether the text, rendered as a template, contains a call of a nondeterministic function."""
+    return _repeats_needed(text) > 0
+
+
+def _data_may_vary(path: str, data: bytes) -> bool:
+    """Check whether a data file, which a chart may pass to `tpl`, has a nondeterministic call. Markdown is ignored."""
+    if path.endswith(_DOCUMENTATION) or b"{{" not in data or not _may_vary(data.decode(errors="replace")):
+        return False
+    if path.endswith("values.yaml"):
+        with suppress(NylError):  # Parse the file, so that a call in a YAML comment does not count.
+            return any(map(_may_vary, strings_in(read_values(data, path))))
+    return True
+
+
+def _template_texts(content: ChartContent) -> Iterator[str]:
+    for path, data in content.files.items():
+        subchart = _unpack_subchart(path, data)
+        if subchart is not None:
+            yield from _template_texts(subchart)
+        elif _is_template(path) or path.endswith("values.yaml"):
+            yield data.decode(errors="replace")
+
+
+def _is_template(path: str) -> bool:
+    return path.startswith("templates/") or "/templates/" in path
+
+
+def _unpack_subchart(path: str, data: bytes) -> ChartContent | None:
+    """Unpack an archived subchart. Return None for other files and invalid archives."""
+    if not (path.endswith(".tgz") and (path.startswith("charts/") or "/charts/" in path)):
+        return None
+    try:
+        return unpacked(data)
+    except ValueError:
+        return None
+
+
+# These expressions parse Go templates. An *action* is the text from `{{` to `}}`.
+_GO_STRING = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
+_ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_GO_STRING})*))""", re.DOTALL)
+"""A comment, or an action without its closing braces. The group `code` is set only for an action."""
+_ARGUMENTS = rf"""(?>(?:[^|()"`']|{_GO_STRING}|\((?:[^()"`']|{_GO_STRING})*\))*)"""
+"""A call's arguments, up to the next `|` or unmatched `)`."""
+_PIPE_IGNORING_ORDER = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
+_ORDER_IGNORED = (
+    rf"(?:keys|values)(?={_ARGUMENTS}{_PIPE_IGNORING_ORDER})"
+    rf"""|(?:sortAlpha|len|empty|has\s+(?:[\w.$]+|"[\w./-]*"))\s+\(\s*(?:keys|values)(?={_ARGUMENTS}\))"""
+)
+"""Calls whose order cannot affect the output, such as `keys .Values.env | sortAlpha` and `len (keys .Values.env)`."""
+_MAP_LISTING = (
+    r"(?P<listing>(?:\{\{-?|[(=]|\b(?:range|if|with)\s)\s*(?:keys|values))\s+(?P<map>[.$][\w.]*)(?=\s*(?:[|)]|-?\Z))"
+)
+"""A call such as `range keys .Values.env`, which is deterministic if the map has at most one entry."""
+_TOKEN = re.compile(
+    rf"(?P<literal>{_GO_STRING})|{_MAP_LISTING}(?!\s*{_PIPE_IGNORING_ORDER})"
+    rf"|(?<![\w.$])(?:{_ORDER_IGNORED}|(?P<call>{_HIGH_ENTROPY}|{_LOW_ENTROPY}))\b",
+    re.DOTALL,
+)
+"""Finds a string (group `literal`), a `_MAP_LISTING` (`listing` and `map`) or another nondeterministic call (`call`).
+
+A match without any group is an `_ORDER_IGNORED` call, which needs no rewriting.
+"""
+_FUNCTION_NAMES = frozenset(f"{_HIGH_ENTROPY}|{_LOW_ENTROPY}".encode().split(b"|"))
+_WORDS_ONLY = re.sub(rb"\W", b" ", bytes(range(256)))
+"""A `bytes.translate` table that turns punctuation into spaces. It finds words much faster than a regex."""
+
+
+def _guard_chart(content: ChartContent) -> ChartContent | None:
+    """Guard the templates of a chart and its subcharts. Return the same object if they need no guard.
+
+    Return None if a data file or string literal contains a nondeterministic call. The chart may pass that text to
+    `tpl`, but may also print it unchanged, so it cannot be rewritten.
+    """
+    files = dict(content.files)
+    for path, data in content.files.items():
+        if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
+            if _data_may_vary(path, data):
+                return None
+        elif (subchart := _unpack_subchart(path, data)) is not None:
+            guarded = _guard_chart(subchart)
+            if guarded is None:
+                return None
+            files[path] = data if guarded is subchart else packed_subchart(guarded)
+        elif _is_template(path):
+            text, literals = guard_template(data.decode(errors="surrogateescape"))
+            if any(map(_may_vary, literals)):
+                return None
+            files[path] = text.encode(errors="surrogateescape")
+    return content if files == content.files else ChartContent(files)
+
+
+def guard_template(text: str) -> tuple[str, list[str]]:
+    """Replace nondeterministic calls with `fail`. Also return string literals that may pass such calls to `tpl`."""
+    literals: list[str] = []
+
+    def guard_token(token: re.Match[str]) -> str:
+        if token["literal"]:
+            literals.append(token["literal"])
+        if token["map"]:
+            # The new argument evaluates to the map if it has fewer than two entries, and fails otherwise.
+            return token.expand(r"\g<listing> (and (or (lt (len \g<map>) 2) (fail)) \g<map>)")
+        return "fail" if token["call"] else token[0]
+
+    return _replace_tokens(text, guard_token), literals
+
+
+def _replace_tokens(text: str, replacement: Callable[[re.Match[str]], str]) -> str:
+    """Replace each `_TOKEN` in a template's actions. `_mentions_function` quickly skips text without such calls."""
+
+    def in_action(action: re.Match[str]) -> str:
+        if action["code"] and _mentions_function(action[0]):
+            return _TOKEN.sub(replacement, action[0])
+        return action[0]
+
+    return _ACTION_CODE.sub(in_action, text) if _mentions_function(text) else text
+
+
+def _mentions_function(text: str) -> bool:
+    return not _FUNCTION_NAMES.isdisjoint(text.encode(errors="replace").translate(_WORDS_ONLY).split())
+
+
+def _reverse_maps(content: ChartContent) -> ChartContent:
+    templates = {
+        path: reverse_map_order(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
+        for path, data in content.files.items()
+        if _is_template(path) and _TEMPLATE_OR_SUBCHART.fullmatch(path)
+    }
+    return ChartContent({**content.files, **templates})
+
+
+def reverse_map_order(text: str) -> str:
+    """Rewrite calls such as `keys .Values.env` to `keys .Values.env | reverse`."""
+    return _replace_tokens(text, lambda token: f"{token[0]} | reverse" if token["map"] else token[0])
+
+
+def _probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
+    """Rewrite the API checks of a chart and its subcharts. Return the same object if there are none."""
+    files = dict(content.files)
+    for path, data in content.files.items():
+        if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
+            continue
+        if (subchart := _unpack_subchart(path, data)) is not None:
+            probed = _probe_chart(subchart, exempt)
+            files[path] = data if probed is subchart else packed_subchart(probed)
+        elif b"APIVersions" in data and not path.endswith("NOTES.txt"):
+            text = data.decode(errors="surrogateescape")
+            text = _ACTION_CODE.sub(lambda match: probe_action(match[0], exempt) if match["code"] else match[0], text)
+            files[path] = text.encode(errors="surrogateescape")
+    return content if files == content.files else ChartContent(files)
+
+
+_NOW = re.compile(r"\"(?:\\.|[^\"\\])*\"|`[^`]*`|(?<![\w.$])now\b(?!\s*:=)")
+"""Matches a call of `now`. It also matches whole strings, so that the word is not found inside one."""
+_PAST_DATE = '(toDate "2006-01-02 15:04:05" "2001-02-03 04:05:06")'
 
 
 def backdate_chart(content: ChartContent) -> ChartContent:
@@ -366,182 +556,6 @@ def backdate_values(value: Any) -> Any:
     return value
 
 
-def differing_templates(first: bytes, second: bytes) -> list[str]:
-    """Return the names of the templates whose output differs. Output without a source comment is named `?`."""
-    one = _by_template(first)
-    other = _by_template(second)
-    return sorted(name for name in one.keys() | other.keys() if one.get(name) != other.get(name))
-
-
-def values_text(values: Mapping[str, Any]) -> str:
-    """Encode values as JSON, escaping characters that Helm's YAML parser would misread, such as line breaks."""
-    text = json.dumps(values, ensure_ascii=False, sort_keys=True)
-    return _MISREAD_BY_HELM.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
-
-
-def _may_vary(text: str) -> bool:
-    """Check whether the text, rendered as a template, contains a call of a nondeterministic function."""
-    return _repeats_needed(text) > 0
-
-
-def _repeats_needed(text: str) -> int:
-    if "{{" not in text:
-        return 0
-    actions = "\n".join(_ACTION.findall(text))
-    return next((count for calls, count in _REPEATS_BY_FUNCTION.items() if calls.search(actions)), 0)
-
-
-def _guard_chart(content: ChartContent) -> ChartContent | None:
-    """Guard the templates of a chart and its subcharts. Return the same object if they need no guard.
-
-    Return None if a data file or string literal contains a nondeterministic call. The chart may pass that text to
-    `tpl`, but may also print it unchanged, so it cannot be rewritten.
-    """
-    files = dict(content.files)
-    for path, data in content.files.items():
-        if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
-            if _data_may_vary(path, data):
-                return None
-        elif (subchart := _unpack_subchart(path, data)) is not None:
-            guarded = _guard_chart(subchart)
-            if guarded is None:
-                return None
-            files[path] = data if guarded is subchart else packed_subchart(guarded)
-        elif _is_template(path):
-            text, literals = guard_template(data.decode(errors="surrogateescape"))
-            if any(map(_may_vary, literals)):
-                return None
-            files[path] = text.encode(errors="surrogateescape")
-    return content if files == content.files else ChartContent(files)
-
-
-def _probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
-    """Rewrite the API checks of a chart and its subcharts. Return the same object if there are none."""
-    files = dict(content.files)
-    for path, data in content.files.items():
-        if not _TEMPLATE_OR_SUBCHART.fullmatch(path):
-            continue
-        if (subchart := _unpack_subchart(path, data)) is not None:
-            probed = _probe_chart(subchart, exempt)
-            files[path] = data if probed is subchart else packed_subchart(probed)
-        elif b"APIVersions" in data and not path.endswith("NOTES.txt"):
-            text = data.decode(errors="surrogateescape")
-            text = _ACTION_CODE.sub(lambda match: probe_action(match[0], exempt) if match["code"] else match[0], text)
-            files[path] = text.encode(errors="surrogateescape")
-    return content if files == content.files else ChartContent(files)
-
-
-def _warnings(call: ChartCall, output: _Output) -> Iterator[Diagnostic]:
-    def warning(problem: str, fix: str) -> Diagnostic:
-        message = f"{call.location}: {call.title}: the chart {call.reference} {problem}."
-        return Diagnostic(Code.MANIFEST_WARNING, message, fix, Severity.WARNING, location=call.location)
-
-    if output.skips_schema:
-        problem = "is rendered without validating its values, because a values.schema.json in it refers to a URL"
-        yield warning(problem, "to validate them, run `helm template` with the same values")
-    if output.undeclared_apis:
-        problem = f"is rendered as if the cluster had no {', '.join(output.undeclared_apis)}"
-        yield warning(problem, declare_fix(call.cluster, "apiVersions"))
-    if call.cluster and not call.kube_version and any(".KubeVersion" in text for text in _template_texts(call.content)):
-        problem = "reads the Kubernetes version, and gets Helm's default instead of the cluster's"
-        yield warning(problem, declare_fix(call.cluster, "kubeVersion"))
-
-
-def _data_may_vary(path: str, data: bytes) -> bool:
-    """Check whether a data file, which a chart may pass to `tpl`, has a nondeterministic call. Markdown is ignored."""
-    if path.endswith(_DOCUMENTATION) or b"{{" not in data or not _may_vary(data.decode(errors="replace")):
-        return False
-    if path.endswith("values.yaml"):
-        with suppress(NylError):  # Parse the file, so that a call in a YAML comment does not count.
-            return any(map(_may_vary, strings_in(read_values(data, path))))
-    return True
-
-
-def _unpack_subchart(path: str, data: bytes) -> ChartContent | None:
-    """Unpack an archived subchart. Return None for other files and invalid archives."""
-    if not (path.endswith(".tgz") and (path.startswith("charts/") or "/charts/" in path)):
-        return None
-    try:
-        return unpacked(data)
-    except ValueError:
-        return None
-
-
-def _is_template(path: str) -> bool:
-    return path.startswith("templates/") or "/templates/" in path
-
-
-def _reverse_maps(content: ChartContent) -> ChartContent:
-    templates = {
-        path: reverse_map_order(data.decode(errors="surrogateescape")).encode(errors="surrogateescape")
-        for path, data in content.files.items()
-        if _is_template(path) and _TEMPLATE_OR_SUBCHART.fullmatch(path)
-    }
-    return ChartContent({**content.files, **templates})
-
-
-def _unstable_error(call: ChartCall, templates: Iterable[str]) -> NylError:
-    return NylError(
-        Code.CHART_UNSTABLE,
-        f"{call.location}: {call.title}: the chart {call.reference} renders differently each time in "
-        f"{', '.join(templates)}, because it uses random values, generated certificates or the current time.",
-        "leave out a generated Secret entirely, with a value such as `existingSecret` or with `$patch: delete` in "
-        "`spec.patches`; in other objects, patch the varying field, such as a checksum annotation, to a fixed value; "
-        f"{KEEP_LIVE_SECRET}",
-        location=call.location,
-    )
-
-
-def _arguments(call: ChartCall, folder: Path, values: Iterable[Path]) -> list[str]:
-    arguments = ["template", call.release, str(folder), "--namespace", call.namespace, *call.options]
-    for path in values:
-        arguments += ["--values", str(path)]
-    if call.kube_version is not None:
-        # Helm 3 and 4 expose 1.31 to charts differently, but agree on 1.31.0.
-        is_short = _SHORT_VERSION.fullmatch(call.kube_version)
-        arguments += ["--kube-version", f"{call.kube_version}.0" if is_short else call.kube_version]
-    for version in call.api_versions:
-        arguments += ["--api-versions", version]
-    return arguments
-
-
-def _render_error(call: ChartCall, reason: str, undeclared: Sequence[str]) -> NylError:
-    fix = "correct the values or the chart; run `helm template` with the same values to reproduce the error"
-    if undeclared:
-        fix = f"if the cluster has {', '.join(undeclared)}, {declare_fix(call.cluster, 'apiVersions')}; otherwise {fix}"
-    message = f"{call.location}: {call.title}: helm cannot render the chart {call.reference}: {reason}"
-    return NylError(Code.CHART_FAILED, message, fix, location=call.location)
-
-
-def _replace_tokens(text: str, replacement: Callable[[re.Match[str]], str]) -> str:
-    """Replace each `_TOKEN` in a template's actions. `_mentions_function` quickly skips text without such calls."""
-
-    def in_action(action: re.Match[str]) -> str:
-        if action["code"] and _mentions_function(action[0]):
-            return _TOKEN.sub(replacement, action[0])
-        return action[0]
-
-    return _ACTION_CODE.sub(in_action, text) if _mentions_function(text) else text
-
-
-def _mentions_function(text: str) -> bool:
-    return not _FUNCTION_NAMES.isdisjoint(text.encode(errors="replace").translate(_WORDS_ONLY).split())
-
-
-def _is_test_hook(manifest: Manifest) -> bool:
-    events = {event.strip().lower() for event in manifest.annotation("helm.sh/hook").split(",")}
-    return events <= {"test", "test-success", "test-failure"} and not manifest.annotation("argocd.argoproj.io/hook")
-
-
-def _template_texts(content: ChartContent) -> Iterator[str]:
-    for path, data in content.files.items():
-        subchart = _unpack_subchart(path, data)
-        if subchart is not None:
-            yield from _template_texts(subchart)
-        elif _is_template(path) or path.endswith("values.yaml"):
-            yield data.decode(errors="replace")
-
-
 def _backdate_file(file: ValueFile) -> ValueFile:
     # Write the date with backquotes, because a double quote could end the YAML string that contains the action.
     text = _replace_now(file.data.decode(errors="surrogateescape"), _PAST_DATE.replace('"', "`"))
@@ -553,11 +567,3 @@ def _replace_now(text: str, date: str = _PAST_DATE) -> str:
         return _NOW.sub(lambda match: date if match.group() == "now" else match.group(), action.group())
 
     return _ACTION.sub(in_action, text) if "now" in text else text
-
-
-def _by_template(output: bytes) -> dict[str, list[str]]:
-    documents: dict[str, list[str]] = {}
-    for part in _DOCUMENT_START.split(output.decode(errors="replace")):
-        source = _SOURCE_COMMENT.match(part)
-        documents.setdefault(source.group(1) if source else "?", []).append(part)
-    return documents

@@ -14,7 +14,7 @@ with each of them, so that the caller can check whether the difference reaches t
 """
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from nyl.core.structs import replace
@@ -111,12 +111,12 @@ class KustomizeCharts:
 
     def _answer_pull(self, arguments: Sequence[str], root: Path) -> None:
         [name], options = _parse(arguments, 1)
-        repository = "".join(options["--repo"])
+        repository = _value(options, "--repo")
         if not repository:  # An OCI chart is one argument, such as `oci://example.com/charts/web`.
             repository, _, name = name.rpartition("/")
         if not repository.startswith(PULLED_SCHEMES):
             raise ValueError(f"the `repo` of the chart {name} must be an https:// or oci:// URL")
-        reference = chart_reference(repository, name, "".join(options["--version"]))
+        reference = chart_reference(repository, name, _value(options, "--version"))
         directory = _inside(root, f"{options['--untardir'][0]}/{name}")
         self._pull(reference).write(directory)
         self._references[directory] = str(reference)
@@ -139,8 +139,8 @@ class KustomizeCharts:
             content=ChartContent(files),
             reference=self._references.get(directory, directory.name),
             release=release,
-            namespace="".join(options["--namespace"]) or "default",
-            kube_version="".join(options["--kube-version"]) or self._defaults.kube_version,
+            namespace=_value(options, "--namespace") or "default",
+            kube_version=_value(options, "--kube-version") or self._defaults.kube_version,
             api_versions=tuple(options["--api-versions"]) or self._defaults.api_versions,
             value_files=value_files,
             options=(*switches, *name_templates),
@@ -165,6 +165,11 @@ def _parse(arguments: Sequence[str], count: int) -> tuple[list[str], dict[str, l
     if len(positional) != count:
         raise ValueError("a chart's `name` or `releaseName` is a Helm option")
     return positional, options
+
+
+def _value(options: Mapping[str, list[str]], name: str) -> str:
+    """Return the value of an option that occurs at most once, or "" if it is absent."""
+    return "".join(options[name])
 
 
 def _inside(root: Path, path: str) -> Path:

@@ -11,7 +11,7 @@ first, because `build_environments` needs them for these steps:
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from itertools import pairwise
+from itertools import pairwise, permutations
 from typing import Any
 
 from msgspec import Struct
@@ -53,29 +53,6 @@ _VALUES = "values"
 _Document = Mapping[str, Any]
 _Origins = dict[str, EnvironmentGroup]
 """The group that first set each default, by a field path such as `values.region`."""
-
-
-class _Conflict(Struct, frozen=True):
-    """Two groups that set different defaults for the field at `path`."""
-
-    path: str
-    one: EnvironmentGroup
-    other: EnvironmentGroup
-
-
-class _RefName(Struct, frozen=True):
-    """A ref or ref directory that an environment uses in one repository."""
-
-    repository: str
-    """The URL, or "" for the project's repository."""
-    parts: tuple[str, ...]
-    is_state: bool
-    """False for a coordination ref."""
-    environment: Environment
-
-    @property
-    def ref(self) -> str:
-        return "/".join(self.parts)
 
 
 def build_repositories(found: Iterable[tuple[_Document, Location]], problems: Problems) -> dict[str, GitRepository]:
@@ -135,6 +112,44 @@ def build_templates(found: Iterable[tuple[_Document, Location]]) -> dict[str, En
     return result
 
 
+def build_promotion_paths(found: Iterable[tuple[_Document, Location]]) -> dict[str, PromotionPath]:
+    """Build PromotionPaths by name."""
+    result = {}
+    for document, location in found:
+        name = document["metadata"]["name"]
+        spec = document["spec"]
+        result[name] = PromotionPath(
+            name=name,
+            from_environment=spec["from"]["environment"],
+            to_environment=spec["to"]["environment"],
+            evidence=EvidenceLevel(spec.get("evidence", EvidenceLevel.PUBLISHED)),
+            required_soak_time=parse_duration(spec["requiredSoakTime"]) if "requiredSoakTime" in spec else None,
+            values={key: ValueSelector(**value["select"]) for key, value in spec.get("values", {}).items()},
+            location=location,
+            plan_pull_requests=spec.get("planPullRequests"),
+        )
+    return result
+
+
+def build_policies(found: Iterable[tuple[_Document, Location]]) -> dict[str, Policy]:
+    """Build Policies by name."""
+    result = {}
+    for document, location in found:
+        name = document["metadata"]["name"]
+        spec = document["spec"]
+        result[name] = Policy(
+            name=name,
+            spec=spec,
+            enforcement=Enforcement(spec.get("enforcement", Enforcement.DENY)),
+            files=tuple(spec["files"]) if "files" in spec else None,
+            timeout=parse_duration(spec.get("timeout", "5m")),
+            environment_labels=spec.get("environmentSelector", {}).get("matchLabels", {}),
+            unit_labels=spec.get("unitSelector", {}).get("matchLabels", {}),
+            location=location,
+        )
+    return result
+
+
 def build_preview(
     name: str, labels: Mapping[str, str], spec: Mapping[str, Any], location: Location, commit: str | None = None
 ) -> Environment:
@@ -156,126 +171,6 @@ def other_preview(preview: Environment) -> Environment:
     metadata = {**preview.document["metadata"], "name": name}
     document = {**preview.document, "metadata": metadata}
     return replace(preview, name=name, state=StateLocation.of_preview(name), document=document)
-
-
-def merged_spec(
-    spec: Mapping[str, Any],
-    name: str,
-    labels: Mapping[str, str],
-    groups: Iterable[EnvironmentGroup],
-    problems: Problems,
-) -> dict[str, Any]:
-    """Merge an Environment's spec over its groups' defaults. Only `values` is merged recursively.
-
-    Conflicting defaults are reported as NYL-GROUP-CONFLICT, even if the Environment overrides them.
-    """
-    defaults: dict[str, Any] = {}
-    origins: _Origins = {}
-    for group in sorted(groups, key=lambda group: group.name):
-        if all(labels.get(key) == value for key, value in group.match_labels.items()):
-            for conflict in _add_defaults(defaults, group, origins):
-                problems.add(_conflict_error(name, conflict))
-    result = {**defaults, **spec}
-    if _VALUES in defaults:
-        result[_VALUES] = deep_merge(defaults[_VALUES], spec.get(_VALUES, {}))
-    return result
-
-
-def deep_merge(under: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge two mappings recursively. `over` takes precedence."""
-    result = dict(under)
-    for key, value in over.items():
-        existing = result.get(key)
-        both = isinstance(existing, dict) and isinstance(value, dict)
-        result[key] = deep_merge(existing, value) if both and existing is not None else value
-    return result
-
-
-def check_state_collisions(environments: Iterable[Environment], problems: Problems) -> None:
-    """Report environments whose state or coordination refs collide.
-
-    Git cannot store both `a` and `a/b` as refs, so nested names collide too.
-    """
-    declared = list(environments)
-    _check_state_paths(declared, problems)
-    names = sorted(
-        (name for environment in declared for name in _ref_names(environment)),
-        key=lambda name: (name.repository, name.parts, name.is_state),
-    )
-    # Sorting puts each name directly before those that are equal to it or nested under it.
-    for first, second in pairwise(names):
-        is_equal_or_nested = second.parts[: len(first.parts)] == first.parts
-        if first.repository != second.repository or not is_equal_or_nested:
-            continue
-        # Environments may share a state ref. `_check_state_paths` has checked their directories in it.
-        if first.parts == second.parts and first.is_state and second.is_state:
-            continue
-        problems.add(
-            _collision_error(
-                second.environment,
-                f"ref {second.ref} (Environment {second.environment.name}) collides with {first.ref} "
-                f"(Environment {first.environment.name})",
-                "change the ref names in `spec.state` so that none is equal to or nested under another",
-            )
-        )
-
-
-def build_promotion_paths(found: Iterable[tuple[Mapping[str, Any], Location]]) -> dict[str, PromotionPath]:
-    """Build PromotionPaths by name."""
-    result = {}
-    for document, location in found:
-        name = document["metadata"]["name"]
-        spec = document["spec"]
-        result[name] = PromotionPath(
-            name=name,
-            from_environment=spec["from"]["environment"],
-            to_environment=spec["to"]["environment"],
-            evidence=EvidenceLevel(spec.get("evidence", EvidenceLevel.PUBLISHED)),
-            required_soak_time=parse_duration(spec["requiredSoakTime"]) if "requiredSoakTime" in spec else None,
-            values={key: ValueSelector(**value["select"]) for key, value in spec.get("values", {}).items()},
-            location=location,
-            plan_pull_requests=spec.get("planPullRequests"),
-        )
-    return result
-
-
-def build_policies(found: Iterable[tuple[Mapping[str, Any], Location]]) -> dict[str, Policy]:
-    """Build Policies by name."""
-    result = {}
-    for document, location in found:
-        name = document["metadata"]["name"]
-        spec = document["spec"]
-        result[name] = Policy(
-            name=name,
-            spec=spec,
-            enforcement=Enforcement(spec.get("enforcement", Enforcement.DENY)),
-            files=tuple(spec["files"]) if "files" in spec else None,
-            timeout=parse_duration(spec.get("timeout", "5m")),
-            environment_labels=spec.get("environmentSelector", {}).get("matchLabels", {}),
-            unit_labels=spec.get("unitSelector", {}).get("matchLabels", {}),
-            location=location,
-        )
-    return result
-
-
-def check_defaults(
-    config: ProjectConfig, kinds: UnitKinds, used: Collection[tuple[str, str]], problems: Problems
-) -> None:
-    """Report unknown kinds and fields in the [units.<Kind>] sections. Their values are validated with each unit.
-
-    `used` contains the API version and kind of each unit in the project.
-    """
-    for name, fields in config.unit_defaults.items():
-        matches = _kinds_named(name, kinds, used)
-        if not matches:
-            known = [kind for group in kinds.groups() for kind in kinds.names(group)]
-            message = f"unknown unit kind `{name}` in [units.{name}]"
-            problems.add(_config_error(config, name, message, suggest(name, known, "kind")))
-            continue
-        properties = {key for kind in matches for key in spec_schema(kind)["properties"]}
-        for field in sorted(set(fields) - properties):
-            message = f"unknown field `{field}` in [units.{name}]"
-            problems.add(_config_error(config, f"{name}.{field}", message, suggest(field, properties, "field")))
 
 
 def _environment(
@@ -359,6 +254,49 @@ def _jinja_document(name: str, labels: Mapping[str, str], spec: Mapping[str, Any
     }
 
 
+class _Conflict(Struct, frozen=True):
+    """Two groups that set different defaults for the field at `path`."""
+
+    path: str
+    one: EnvironmentGroup
+    other: EnvironmentGroup
+
+
+def merged_spec(
+    spec: Mapping[str, Any],
+    name: str,
+    labels: Mapping[str, str],
+    groups: Iterable[EnvironmentGroup],
+    problems: Problems,
+) -> dict[str, Any]:
+    """Merge an Environment's spec over its groups' defaults. Only `values` is merged recursively.
+
+    Conflicting defaults are reported as NYL-GROUP-CONFLICT, even if the Environment overrides them.
+    """
+    defaults: dict[str, Any] = {}
+    origins: _Origins = {}
+    for group in sorted(groups, key=lambda group: group.name):
+        if all(labels.get(key) == value for key, value in group.match_labels.items()):
+            for conflict in _add_defaults(defaults, group, origins):
+                problems.add(_conflict_error(name, conflict))
+    result = {**defaults, **spec}
+    if _VALUES in defaults:
+        result[_VALUES] = deep_merge(defaults[_VALUES], spec.get(_VALUES, {}))
+    return result
+
+
+def deep_merge(under: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge two mappings recursively. `over` takes precedence."""
+    result = dict(under)
+    for key, value in over.items():
+        existing = result.get(key)
+        if isinstance(existing, dict) and isinstance(value, dict):
+            result[key] = deep_merge(existing, value)
+        else:
+            result[key] = value
+    return result
+
+
 def _add_defaults(defaults: dict[str, Any], group: EnvironmentGroup, origins: _Origins) -> list[_Conflict]:
     conflicts: list[_Conflict] = []
     for field, value in group.defaults.items():
@@ -427,6 +365,60 @@ def _conflict_error(environment: str, conflict: _Conflict) -> NylError:
     )
 
 
+class _RefName(Struct, frozen=True):
+    """A ref or ref directory that an environment uses in one repository."""
+
+    repository: str
+    """The URL, or "" for the project's repository."""
+    parts: tuple[str, ...]
+    is_state: bool
+    """False for a coordination ref."""
+    environment: Environment
+
+    @property
+    def ref(self) -> str:
+        return "/".join(self.parts)
+
+
+def check_state_collisions(environments: Iterable[Environment], problems: Problems) -> None:
+    """Report environments whose state or coordination refs collide.
+
+    Git cannot store both `a` and `a/b` as refs, so nested names collide too.
+    """
+    declared = list(environments)
+    _check_state_paths(declared, problems)
+    names = sorted(
+        (name for environment in declared for name in _ref_names(environment)),
+        key=lambda name: (name.repository, name.parts, name.is_state),
+    )
+    # Sorting puts each name directly before those that are equal to it or nested under it.
+    for first, second in pairwise(names):
+        is_equal_or_nested = second.parts[: len(first.parts)] == first.parts
+        if first.repository != second.repository or not is_equal_or_nested:
+            continue
+        # Environments may share a state ref. `_check_state_paths` has checked their directories in it.
+        if first.parts == second.parts and first.is_state and second.is_state:
+            continue
+        problems.add(
+            _collision_error(
+                second.environment,
+                f"ref {second.ref} (Environment {second.environment.name}) collides with {first.ref} "
+                f"(Environment {first.environment.name})",
+                "change the ref names in `spec.state` so that none is equal to or nested under another",
+            )
+        )
+
+
+def _ref_names(environment: Environment) -> Iterator[_RefName]:
+    state = environment.state
+    repository = state.repository.url if state.repository else ""
+    for ref in dict.fromkeys((state.desired_ref, state.observed_ref)):
+        yield _RefName(repository, tuple(ref.split("/")), True, environment)
+    for name in _COORDINATION_REFS:
+        parts = (*state.coordination_prefix.split("/"), environment.name, name)
+        yield _RefName(repository, parts, False, environment)
+
+
 def _check_state_paths(environments: Iterable[Environment], problems: Problems) -> None:
     by_ref: dict[tuple[str, str], list[Environment]] = {}
     for environment in environments:
@@ -434,22 +426,20 @@ def _check_state_paths(environments: Iterable[Environment], problems: Problems) 
         url = state.repository.url if state.repository else ""
         for ref in dict.fromkeys((state.desired_ref, state.observed_ref)):
             by_ref.setdefault((url, ref), []).append(environment)
-    errors: dict[tuple[str, str], NylError] = {}
+    errors_by_pair: dict[tuple[str, str], NylError] = {}
     for (_, ref), sharing in by_ref.items():
-        for first in sharing:
-            for second in sharing:
-                if first is not second and _is_in_state_at(first.state.path, second.state.path):
-                    one, other = sorted((first, second), key=lambda environment: environment.name)
-                    message = f"the state directories of Environments {one.name} ({one.location}) and {other.name}"
-                    fix = "set a separate `spec.state.path` for each environment"
-                    errors.setdefault(
-                        (one.name, other.name), _collision_error(other, f"{message} overlap in {ref}", fix)
-                    )
-    for problem in errors.values():
+        for outer, inner in permutations(sharing, 2):
+            if _state_occupies(outer.state.path, inner.state.path):
+                first, second = sorted((outer, inner), key=lambda environment: environment.name)
+                message = f"the state directories of Environments {first.name} ({first.location}) and {second.name}"
+                fix = "set a separate `spec.state.path` for each environment"
+                error = _collision_error(second, f"{message} overlap in {ref}", fix)
+                errors_by_pair.setdefault((first.name, second.name), error)
+    for problem in errors_by_pair.values():
         problems.add(problem)
 
 
-def _is_in_state_at(outer: str, inner: str) -> bool:
+def _state_occupies(outer: str, inner: str) -> bool:
     """Return whether the state at `outer` occupies the path `inner`.
 
     The state at `dev` occupies `dev` and `dev/desired`, but not `dev/eu`.
@@ -469,14 +459,24 @@ def _collision_error(environment: Environment, message: str, fix: str) -> NylErr
     )
 
 
-def _ref_names(environment: Environment) -> Iterator[_RefName]:
-    state = environment.state
-    repository = state.repository.url if state.repository else ""
-    for ref in dict.fromkeys((state.desired_ref, state.observed_ref)):
-        yield _RefName(repository, tuple(ref.split("/")), True, environment)
-    for name in _COORDINATION_REFS:
-        parts = (*state.coordination_prefix.split("/"), environment.name, name)
-        yield _RefName(repository, parts, False, environment)
+def check_defaults(
+    config: ProjectConfig, kinds: UnitKinds, used: Collection[tuple[str, str]], problems: Problems
+) -> None:
+    """Report unknown kinds and fields in the [units.<Kind>] sections. Their values are validated with each unit.
+
+    `used` contains the API version and kind of each unit in the project.
+    """
+    for name, fields in config.unit_defaults.items():
+        matches = _kinds_named(name, kinds, used)
+        if not matches:
+            known = [kind for group in kinds.groups() for kind in kinds.names(group)]
+            message = f"unknown unit kind `{name}` in [units.{name}]"
+            problems.add(_config_error(config, name, message, suggest(name, known, "kind")))
+            continue
+        properties = {key for kind in matches for key in spec_schema(kind)["properties"]}
+        for field in sorted(set(fields) - properties):
+            message = f"unknown field `{field}` in [units.{name}]"
+            problems.add(_config_error(config, f"{name}.{field}", message, suggest(field, properties, "field")))
 
 
 def _kinds_named(name: str, kinds: UnitKinds, used: Collection[tuple[str, str]]) -> list[UnitKind]:

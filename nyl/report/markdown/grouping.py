@@ -88,13 +88,13 @@ def split_by_origin(section: EnvironmentReport) -> tuple[Outcome, Outcome]:
             return all_leaving_are_pending
         return diagnostic.unit in pending
 
-    def part(*, on_base: bool) -> Outcome:
-        units = tuple(unit for unit in section.units if unit.on_base is on_base)
-        leaving = tuple(entry for entry in section.leaving if (entry.unit in pending) is on_base)
-        diagnostics = tuple(each for each in section.diagnostics if is_pending(each) is on_base)
+    def part(*, want_pending: bool) -> Outcome:
+        units = tuple(unit for unit in section.units if unit.on_base == want_pending)
+        leaving = tuple(entry for entry in section.leaving if (entry.unit in pending) == want_pending)
+        diagnostics = tuple(each for each in section.diagnostics if is_pending(each) == want_pending)
         return Outcome(replace(section, units=units, leaving=leaving, diagnostics=diagnostics))
 
-    return part(on_base=False), part(on_base=True)
+    return part(want_pending=False), part(want_pending=True)
 
 
 def change_key(unit: UnitReport) -> Hashable:

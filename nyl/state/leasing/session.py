@@ -43,10 +43,13 @@ from nyl.state.storage.errors import contended
 from nyl.state.storage.push import StateMoved, TransitionPush
 from nyl.state.storage.writer import Committer
 
-_TRIES = 5
+_CHECKPOINT_TRIES = 5
 """The number of attempts to push a checkpoint while other writers keep moving this run's refs."""
 _TRANSITION_TRIES = 40
 """The number of attempts to push a transition to a ref that others keep moving. With pauses, about a minute."""
+
+_PushAttempt = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
+"""Makes one attempt to push a transition. Returns the run's refs as they are if it succeeded, and Git's response."""
 
 
 class Session:
@@ -64,7 +67,7 @@ class Session:
         snapshot: StateSnapshot,
         owner: StateOwner | None = None,
     ) -> None:
-        self._project = owner
+        self._owner = owner
         self.snapshot = snapshot
         """The state to base decisions on. `commit` refreshes it before raising StateMoved."""
         self._access = access
@@ -107,7 +110,6 @@ class Session:
         holds have arrived. Raises NYL-LEASE-LOST after saving the results, NYL-PUSH-REFUSED and NYL-REMOTE-UNAVAILABLE.
         """
         own_refs = self._own_refs
-        clock = self._access.clock
         outage = self._outage
         own_refs.pending.update(batch.checkpoints)
         # Until the push succeeds, neither the units whose start was revoked (`withdrawn`) nor the new ones are running.
@@ -117,16 +119,7 @@ class Session:
             self._save_locally(RunState.RUNNING)
             if self._request.given_up():  # CI kills a cancelled job within seconds; `cancel` pushes once more
                 raise outage.error
-        began = clock.monotonic()
-
-        def push() -> None:
-            # The starting units need their full time, however long the outage lasted.
-            delay = timedelta(seconds=clock.monotonic() - began if outage.error else 0)
-            try:
-                self._push_batch(replace(batch, deadline=batch.deadline and batch.deadline + delay))
-            except (NylError, OSError):
-                self._save_first_copy()
-                raise
+        push = partial(self._push_delayed_batch, batch, began=self._access.clock.monotonic())
 
         def save_new_results() -> None:
             if finished_during_outage := batch.later():
@@ -138,21 +131,31 @@ class Session:
         self._end_outage()
         return dict(own_refs.holds)
 
+    def _push_delayed_batch(self, batch: Batch, began: float) -> None:
+        """Postpone the deadline by the length of an outage, so that the starting units get their full time."""
+        delay = timedelta(seconds=self._access.clock.monotonic() - began if self._outage.error else 0)
+        try:
+            self._push_batch(replace(batch, deadline=batch.deadline and batch.deadline + delay))
+        except (NylError, OSError):
+            self._save_results_once()
+            raise
+
     def _push_batch(self, batch: Batch) -> None:
         """Push the pending results and the start records. Repeat the push if a hold or another writer came first."""
         own_refs = self._own_refs
         refusals = 0
-        for _ in range(_TRIES):
+        for _ in range(_CHECKPOINT_TRIES):
             starting = {unit: document for unit, document in batch.starting.items() if unit not in own_refs.holds}
             held = batch.starting.keys() - starting.keys()
             # An attempt whose response was lost may have recorded the start of a unit that is now held.
             withdrawn = batch.withdrawn | (held & own_refs.position.run.executing.keys())
             position, result = own_refs.push_batch(replace(batch, starting=starting, withdrawn=withdrawn))
-            if own_refs.proves(result):  # the response shows that the push succeeded
+            is_confirmed = own_refs.proves(result)
+            if is_confirmed:
                 own_refs.adopt(position)
                 return
             if not result.answered:
-                self._save_first_copy()
+                self._save_results_once()
             tips = self._access.look()
             own_refs_moved = own_refs.catch_up(tips)  # also reads new holds; may raise NYL-LEASE-LOST
             # The push succeeded, although its response did not show that. `catch_up` has already updated the position.
@@ -161,7 +164,7 @@ class Session:
                 return
             refusals = 0 if own_refs_moved else refusals + 1
             check_refusals(self._access, refusals, result)
-        raise contended(self._access.refs, _TRIES)
+        raise contended(self._access.refs, _CHECKPOINT_TRIES)
 
     def commit(
         self, transition: Transition, archive: tuple[str, ...] = (), results: Mapping[str, Checkpoint] | None = None
@@ -182,7 +185,7 @@ class Session:
         earlier_deletions = self._lease_release.consumed
         self._lease_release.consumed = earlier_deletions | self._refs_to_delete(transition.consumes)
         try:
-            return self._write_transition(transition_push, self._push_for_commit)
+            return self._write_transition(transition_push, self._attempt_commit)
         except StateMoved:
             self._lease_release.consumed = earlier_deletions
             raise
@@ -193,8 +196,8 @@ class Session:
         A preview stores its record this way. Raises the errors of `commit`.
         """
         transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
-        self._write_transition(transition_push, self._push_for_amend)
-        # `_note_transition` has set this, but the lease is still held and the run continues.
+        self._write_transition(transition_push, self._attempt_amend)
+        # `_mark_landed` has set this, but the lease is still held and the run continues.
         self._lease_release.landed = False
         tips = self._grant.tips
         new_tips = replace(tips, commits={**tips.commits, **transition_push.tips})
@@ -210,7 +213,7 @@ class Session:
             return Landed(desired=None, observed=None)
         transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
         self._lease_release.consumed = self._refs_to_delete(transition.consumes)
-        landed = self._write_transition(transition_push, self._push_for_conclude)
+        landed = self._write_transition(transition_push, self._attempt_conclude)
         self._lease_release.done = True
         return landed
 
@@ -296,7 +299,7 @@ class Session:
             saved = SavedRun(self._own_refs.contents(state), self.snapshot.record.initialized_at, self._access.is_local)
             self.saved = copies.save(saved, self._own_refs.committer, self.saved)
 
-    def _save_first_copy(self) -> None:
+    def _save_results_once(self) -> None:
         """Save new results before the first retry, in case the process is killed."""
         if self.saved is None and self._own_refs.pending:
             self._save_locally(RunState.RUNNING)
@@ -312,13 +315,13 @@ class Session:
     def _with_project(self, transition: Transition) -> Transition:
         """Update the project's path and URL in state.yaml along with the source commit, to avoid a separate commit."""
         record = transition.record or self.snapshot.record
-        if self._project is None or transition.environment is None or self._project.is_recorded(record):
+        if self._owner is None or transition.environment is None or self._owner.is_recorded(record):
             return transition
-        return replace(transition, record=replace(record, project=self._project.record()))
+        return replace(transition, record=replace(record, project=self._owner.record()))
 
-    def _write_transition(self, transition_push: TransitionPush, push_once: "_PushOnce") -> Landed:
+    def _write_transition(self, transition_push: TransitionPush, attempt_push: _PushAttempt) -> Landed:
         try:
-            landed = self._outage.retry(partial(self._push_and_rebase, transition_push, push_once))
+            landed = self._outage.retry(partial(self._repeat_with_rebase, transition_push, attempt_push))
         except NylError as error:
             if error.diagnostic.code is Code.PUSH_REFUSED:
                 self.abandon()
@@ -327,24 +330,26 @@ class Session:
         self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))
         return landed
 
-    def _push_and_rebase(self, transition_push: TransitionPush, push_once: "_PushOnce") -> Landed:
+    def _repeat_with_rebase(self, transition_push: TransitionPush, attempt_push: _PushAttempt) -> Landed:
         """Push the transition, and rebase it whenever another writer, such as another environment, moves its refs."""
         tips = self._grant.tips
         refusals = 0
         for _ in attempts(self._access.clock.sleep, _TRANSITION_TRIES):
-            position, result = push_once(transition_push, tips)
-            if self._own_refs.proves(result):
-                return self._note_transition(transition_push, position)
+            position, result = attempt_push(transition_push, tips)
+            is_confirmed = self._own_refs.proves(result)
+            if is_confirmed:
+                return self._mark_landed(transition_push, position)
             tips = self._outage.retry(self._access.look)  # never push again before the outcome is known
-            if transition_push.reached(tips):  # the state refs contain its commits
-                return self._note_transition(transition_push, position)
+            is_on_state_refs = transition_push.reached(tips)
+            if is_on_state_refs:
+                return self._mark_landed(transition_push, position)
             own_refs_moved = self._own_refs.catch_up(tips)
             state_refs_moved = self._rebase(transition_push, tips)
             refusals = 0 if state_refs_moved or own_refs_moved else refusals + 1
             check_refusals(self._access, refusals, result)
         raise contended(self._access.refs, _TRANSITION_TRIES)
 
-    def _push_for_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+    def _attempt_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
         return self._push_with_lease(transition_push, self._landed_lease(), "results")
 
     def _landed_lease(self) -> Lease:
@@ -360,7 +365,7 @@ class Session:
             received=signals_refs_read,
         )
 
-    def _push_for_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+    def _attempt_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
         return self._push_with_lease(transition_push, self.lease, "amendment")
 
     def _push_with_lease(
@@ -375,7 +380,7 @@ class Session:
         lease_update = RefUpdate(self._access.refs.lease, lease_commit, before.lease_commit)
         return position, self._access.push([*transition_push.updates(), lease_update], label)
 
-    def _push_for_conclude(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+    def _attempt_conclude(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
         transition_push.write()
         position = self._own_refs.position
         refs = self._access.refs
@@ -385,7 +390,7 @@ class Session:
         updates = [*transition_push.updates(), *own_deletions, *self._lease_release.consumed.updates(tips)]
         return position, self._access.push(updates, "conclusion")
 
-    def _note_transition(self, transition_push: TransitionPush, position: Position) -> Landed:
+    def _mark_landed(self, transition_push: TransitionPush, position: Position) -> Landed:
         """Update the session after the remote has accepted a transition."""
         # `recorded` would mean that the push left something on the run ref for a later run to import.
         self._own_refs.adopt(position, recorded=False)
@@ -413,10 +418,6 @@ class Session:
     def _read_snapshot(self, tips: RefTips) -> StateSnapshot:
         """Read the current state, keeping the dead runs found when the lease was taken."""
         return snapshot_of(self._access, replace(self._grant, position=self._own_refs.position), tips)
-
-
-_PushOnce = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
-"""Makes one attempt to push a transition. Returns the run's refs as they are if it succeeded, and Git's response."""
 
 
 def open_session(

@@ -89,16 +89,16 @@ class ProjectPrograms(Struct, frozen=True):
             argv=tuple(argv),
             cwd=self.folder,
             variables=_without_hook_variables(self.environ),
-            public=_discard_output,
+            public=lambda _output: None,
             cancellation=self.cancellation,
             deadline=time.monotonic() + seconds,
             grace=self.grace,
             capture_stdout=True,
         )
         result = run_tool(call)
-        problem = _start_problem(argv[0], result)
-        if problem is not None:
-            raise problem
+        error = _start_problem(argv[0], result)
+        if error is not None:
+            raise error
         return result.stdout
 
 
@@ -131,16 +131,24 @@ def run_step(
     # Python buffers its output when it is not connected to a terminal.
     defaults = {"NYL_SOURCE_COMMIT": context.revision, "PYTHONUNBUFFERED": "1"}
     variables = {**defaults, **context.variables, **files.variables(unit.environment, unit.name)}
-    # Other kinds run their fingerprints here too, and may give the field another meaning.
-    directory = unit.spec.get("workingDir") if unit.kind == "Command" else None
-    # The conversion through bytes lets a non-ASCII name work under an ASCII locale.
-    cwd = context.located(os.fsdecode(directory.encode())) if directory else None
-    if cwd is not None and is_partial(unit.spec):
-        cwd.resolve().mkdir(parents=True, exist_ok=True)  # It is missing if none of its files was checked out.
+    cwd = _working_directory(unit, context)
     argv = with_script_file(argv, context.temporary)
     result = context.run(argv, variables=variables, cwd=cwd, capture_stdout=capture_stdout)
     warn_about_killed_processes(context, argv[0], result)
     return result, files
+
+
+def _working_directory(unit: ResolvedUnit, context: ExecutionContext) -> Path | None:
+    """Return a Command's `workingDir`, or None for the default directory."""
+    # `run_step` also runs the fingerprints of other kinds, whose `workingDir` may have another meaning.
+    directory = unit.spec.get("workingDir") if unit.kind == "Command" else None
+    if not directory:
+        return None
+    # The conversion through bytes lets a non-ASCII name work under an ASCII locale.
+    path = context.located(os.fsdecode(directory.encode()))
+    if is_partial(unit.spec):  # The checkout lacks the directory if the unit needs none of the files in it.
+        path.resolve().mkdir(parents=True, exist_ok=True)
+    return path
 
 
 def warn_about_killed_processes(context: ExecutionContext, program: str, result: ToolResult) -> None:
@@ -156,6 +164,12 @@ def warn_about_killed_processes(context: ExecutionContext, program: str, result:
 def is_partial(spec: Mapping[str, Any]) -> bool:
     """Return whether a Command's checkout contains only the files that it needs, instead of the whole commit."""
     return spec.get("checkout") == "files"
+
+
+class _ScriptCall(tuple[str, ...]):
+    """An argument list that ends with the text of a script, which the interpreter expects in a file."""
+
+    __slots__ = ()
 
 
 def with_script_file(argv: Sequence[str], directory: Path) -> Sequence[str]:
@@ -204,7 +218,7 @@ def step_failure(program: str, result: ToolResult, timeout: timedelta, retryable
     reason = interruption_reason(program, result, timeout)
     if reason is not None:
         if result.start_error is not None:
-            return Failed(FailureCategory.START, True, reason, started=False)
+            return Failed(FailureCategory.START, retryable=True, message=reason, started=False)
         return Uncertain(reason + timeout_advice(result))
     if result.exit_code != 0:
         return Failed(FailureCategory.EXECUTION, retryable, f"{program} exited with code {result.exit_code}")
@@ -221,7 +235,8 @@ def interruption_failure(program: str, result: ToolResult, timeout: timedelta) -
     reason = interruption_reason(program, result, timeout)
     if reason is None:
         return None
-    return Failed(FailureCategory.EXECUTION if result.start_error is None else FailureCategory.START, True, reason)
+    category = FailureCategory.EXECUTION if result.start_error is None else FailureCategory.START
+    return Failed(category, retryable=True, message=reason)
 
 
 def interruption_reason(program: str, result: ToolResult, timeout: timedelta) -> str | None:
@@ -269,11 +284,11 @@ def fingerprint(
     context.sink = tail.append
     digest = hashlib.sha256()
 
-    def hash_chunk(chunk: bytes) -> bytes:
+    def hash_and_discard(chunk: bytes) -> bytes:
         digest.update(chunk)
         return b""
 
-    with capturing_script(context, hash_chunk):
+    with capturing_script(context, hash_and_discard):
         result, _ = run_step(argv, unit, context, capture_stdout=True)
     if result.cancelled:
         raise NylError(
@@ -294,12 +309,6 @@ def fingerprint(
         environment=unit.environment,
         unit=unit.name,
     )
-
-
-class _ScriptCall(tuple[str, ...]):
-    """An argument list that ends with the text of a script, which the interpreter expects in a file."""
-
-    __slots__ = ()
 
 
 def _shebang_words(script: str) -> list[str]:
@@ -343,10 +352,6 @@ def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
 
     kept = git_environment(environ)
     return {name: value for name, value in environ.items() if not name.startswith("GIT_") or name in kept}
-
-
-def _discard_output(_data: bytes) -> None:
-    """Do nothing."""
 
 
 def _start_problem(program: str, result: ToolResult) -> OSError | None:

@@ -46,7 +46,7 @@ from nyl.units.outcomes import NotApplied, Planned, Removed, Succeeded, Verified
 
 _HANGING_COMMAND = ("/bin/sh", "-c", "echo at work >&2; exec sleep 3600")
 _SPAWN_EVENTS = frozenset({"subprocess.Popen", "os.system", "os.posix_spawn", "os.exec"})
-_SUPERVISING_MODULES = ("nyl.core.", "nyl.git.")
+_PROCESS_RUNNER_PACKAGES = ("nyl.core.", "nyl.git.")
 _HOOK_INSTALLED = "_nyl_conformance_listens"
 _NO_RECEIPT = ReceiptFacts()
 _NEW_TEARDOWN = TeardownOrder()
@@ -103,11 +103,11 @@ class TrialContext(UnitContext):
     ) -> ToolResult:
         """Run a tool, or a substitute that produces the fault."""
         self.started.append(tuple(argv))
-        inject = self.mishap is not None and len(self.started) == self.at
-        if inject:
+        gets_fault = self.mishap is not None and len(self.started) == self.at
+        if gets_fault:
             argv = self._inject_fault()
         result = super().run(argv, variables=variables, cwd=cwd, capture_stdout=capture_stdout, translate=translate)
-        if inject:
+        if gets_fault:
             self._fault_time = time.monotonic()
         return result
 
@@ -227,34 +227,34 @@ class Trial(Struct, frozen=True):
             except Exception as raised:
                 error = raised
             tool = context.started[at - 1] if len(context.started) >= at else None
-            return FaultTrace(outcome, error, tool, context.seconds_after_mishap())
+            return FaultTrace(answer=outcome, error=error, tool=tool, seconds=context.seconds_after_mishap())
 
 
 def trial_steps(driver: Driver, unit: ResolvedUnit, receipt: ReceiptFacts) -> Iterator[TrialStep]:
     """Yield the supported operations in lifecycle order. `receipt` comes from an execution of the unit."""
     capabilities = driver.capabilities(unit.spec)
-    plans = cast(Plans, driver)
-    verifies = cast(Verifies, driver)
-    inspects = cast(Inspects, driver)
-    removes = cast(TearsDown, driver)
+    planner = cast(Plans, driver)
+    verifier = cast(Verifies, driver)
+    inspector = cast(Inspects, driver)
+    remover = cast(TearsDown, driver)
     if Capability.PLAN in capabilities:
-        yield TrialStep("plan", lambda context: plans.plan(unit, context, _NO_RECEIPT), (Planned,), executed=False)
+        yield TrialStep("plan", lambda context: planner.plan(unit, context, _NO_RECEIPT), (Planned,), executed=False)
     yield TrialStep(
         "execute", lambda context: driver.execute(unit, context), (Succeeded,), executed=False, has_effects=True
     )
     if Capability.INSPECT in capabilities:
         yield TrialStep(
-            "inspect", lambda context: inspects.inspect(unit, context, _NO_RECEIPT), (Succeeded, NotApplied)
+            "inspect", lambda context: inspector.inspect(unit, context, _NO_RECEIPT), (Succeeded, NotApplied)
         )
     if Capability.VERIFY in capabilities:
-        yield TrialStep("verify", lambda context: verifies.verify(unit, context, receipt), (Verified,))
+        yield TrialStep("verify", lambda context: verifier.verify(unit, context, receipt), (Verified,))
     if Capability.TEARDOWN not in capabilities:
         return
     if Capability.PLAN in capabilities:
-        yield TrialStep("plan_teardown", lambda context: plans.plan_teardown(unit, context, receipt), (Planned,))
+        yield TrialStep("plan_teardown", lambda context: planner.plan_teardown(unit, context, receipt), (Planned,))
     yield TrialStep(
         "teardown",
-        lambda context: removes.teardown(unit, context, receipt, _NEW_TEARDOWN),
+        lambda context: remover.teardown(unit, context, receipt, _NEW_TEARDOWN),
         (Removed,),
         has_effects=True,
     )
@@ -279,7 +279,7 @@ _monitors: list[ActivityMonitor] = []
 """The active monitors, innermost last."""
 
 
-@contextlib.contextmanager
+@contextmanager
 def monitor_activity() -> Iterator[ActivityMonitor]:
     """Record the processes that any thread starts and the text that it prints, until the block ends."""
     _install_audit_hook()
@@ -312,7 +312,7 @@ def _is_supervised() -> bool:
     """Return whether one of nyl's process runners is on the call stack."""
     frame = sys._getframe()
     while frame is not None:
-        if str(frame.f_globals.get("__name__", "")).startswith(_SUPERVISING_MODULES):
+        if str(frame.f_globals.get("__name__", "")).startswith(_PROCESS_RUNNER_PACKAGES):
             return True
         frame = frame.f_back  # type: ignore[assignment]
     return False

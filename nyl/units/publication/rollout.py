@@ -91,7 +91,7 @@ def await_rollout(
         return {}
     if rollout.state is State.FAILED:
         failures = [finding for finding in rollout.findings if finding.state is State.FAILED]
-        _warn_of_findings(unit, context, failures, State.FAILED)
+        _warn_of_findings(unit, context, failures, failed_from=State.FAILED)
         return {HEALTHY: "fail"}
     if rollout.state is State.HEALTHY:
         # A CI job may reach Argo CD but not the cluster with the Pods. It must still deploy, so this is only a warning.
@@ -99,12 +99,12 @@ def await_rollout(
             _warn(unit, context, obstacle)
         return {HEALTHY: "pass"}
     if context.cancellation.cancelled:
-        _warn_of_findings(unit, context, rollout.findings, State.FAILED, "the run was cancelled")
+        _warn_of_findings(unit, context, rollout.findings, failed_from=State.FAILED, ending="the run was cancelled")
         return {}
     ending = ""
     if rollout.state.is_awaited:  # Argo CD could still have finished, so the wait timed out.
         ending = f"the unit's `timeout` of {format_duration(unit.timeout)} is over"
-    _warn_of_findings(unit, context, rollout.findings, State.PROGRESSING, ending)
+    _warn_of_findings(unit, context, rollout.findings, failed_from=State.PROGRESSING, ending=ending)
     return {HEALTHY: "fail"} if rollout.state.fails_at_timeout else {}
 
 
@@ -118,7 +118,7 @@ def verify_rollout(
     except (QueryFailed, NylError) as error:
         _warn(unit, context, _obstacle(error))
         return Verified(drifted=False, health="unknown")
-    _warn_of_findings(unit, context, rollout.findings, State.DEGRADED)
+    _warn_of_findings(unit, context, rollout.findings, failed_from=State.DEGRADED)
     if rollout.state is State.HEALTHY:
         if obstacle := watch.inspector.failed_query() or watch.inspector.missing_access():
             _warn(unit, context, obstacle)
@@ -159,20 +159,23 @@ class _Watch:
         self._start = start
         self._applications = published_applications(published)
         self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
+
         self._is_fetched: dict[str, bool] = {}
         self._is_same_directory: dict[tuple[str, str], bool] = {}
         """The results of `_has_published_directory`, by commit and directory."""
-        self._next_refresh: dict[tuple[str, bool], float] = {}
-        """When a refresh is due again, by Application and by whether the catalog had synced at the last request."""
+
         self._first_status_time: dict[str, datetime | None] = {}
         self._refreshed_as_stale: set[str] = set()
         self._argocd_interval = timedelta()
         """Argo CD's own refresh interval. It stays zero unless nyl cannot request a refresh."""
-        self._is_set_up_to_date = False
-        """Whether a preview's ApplicationSet has created exactly the published Applications."""
-        self._shown_causes: set[str] = set()
         self.possibly_idle: set[str] = set()
         """The Applications with an old status, if nyl can neither request a refresh nor read Argo CD's interval."""
+
+        self._next_refresh: dict[tuple[str, bool], float] = {}
+        """When a refresh is due again, by Application and by whether the catalog had synced at the last request."""
+        self._is_application_set_synced = False
+        """Whether a preview's ApplicationSet has created exactly the published Applications."""
+        self._shown_causes: set[str] = set()
 
     def wait(self, until: float) -> Rollout:
         """Poll until there is a result, a person must act, or the time is over. Raises QueryFailed and NylError."""
@@ -195,14 +198,16 @@ class _Watch:
                 continue
             consecutive_errors.clear()
             # Until Argo CD has read the new commit, a failure may belong to an earlier attempt.
-            is_refreshing = self._refresh_unhealthy(rollout, snapshot.live) or _is_refreshing(rollout, snapshot.live)
+            requested_refresh = self._refresh_unhealthy(rollout, snapshot.live)
+            is_refreshing = requested_refresh or _is_refreshing(rollout, snapshot.live)
             if rollout.state is State.HEALTHY:
                 rollout = self._inspect_pods(rollout, snapshot)
                 if rollout.state is State.HEALTHY:
                     return rollout
                 self._show_causes(rollout)
                 continue
-            if not is_refreshing and not rollout.state.is_awaited:  # The state is BLOCKED or FAILED.
+            may_still_succeed = is_refreshing or rollout.state.is_awaited
+            if not may_still_succeed:  # The state is BLOCKED or FAILED.
                 break
             progress = _progress_line(rollout, len(self._applications))
             if progress != shown_progress:
@@ -237,13 +242,13 @@ class _Watch:
 
     def _look_at_preview(self, application_set: ApplicationSet) -> tuple[Rollout, ClusterSnapshot]:
         """Like `_look`, but also refresh an outdated ApplicationSet, and stop the syncs that block the new tree."""
-        if not self._is_set_up_to_date:
+        if not self._is_application_set_synced:
             application_set.refresh()
         rollout, snapshot = self._look()
         not_deleted = {name for name, live in snapshot.live.items() if live.metadata.deletion_timestamp is None}
         with_published_source = snapshot.revisions.keys()
         published = set(map(str, self._applications))
-        self._is_set_up_to_date = not_deleted == published and with_published_source == published
+        self._is_application_set_synced = not_deleted == published and with_published_source == published
         application_set.stop_obsolete_syncs(snapshot.live, snapshot.revisions)
         return rollout, snapshot
 
@@ -252,13 +257,13 @@ class _Watch:
         sources = {str(application): application.source for application in self._applications}
         live = self._read_applications(sources)
         # An Application with the same name may sync another repository, branch or path.
-        own = {name: live[name] for name, source in sources.items() if name in live and live[name].source == source}
+        matching = {name: live[name] for name in sources if name in live and live[name].source == sources[name]}
         # Argo CD may report any commit of the branch. It counts if the Application's directory is as published.
         revisions = {}
-        for name, application in own.items():
+        for name, application in matching.items():
             directory = sources[name].path
             revisions[name] = [each for each in application.commits if self._has_published_directory(each, directory)]
-        stale = self._refresh_stale(own)
+        stale = self._find_and_refresh_stale(matching)
         snapshot = ClusterSnapshot(live, revisions, stale)
         judge = judge_rollout if self._application_set is None else judge_preview
         return judge(self._applications, snapshot), snapshot
@@ -268,7 +273,7 @@ class _Watch:
             return self._application_set.applications(names)
         return self._kubectl.read(names, self._catalog)
 
-    def _refresh_stale(self, live: Mapping[str, LiveApplication]) -> set[str]:
+    def _find_and_refresh_stale(self, live: Mapping[str, LiveApplication]) -> set[str]:
         """Return the Applications whose status is too old, after requesting one refresh of each."""
         stale = {name for name, application in live.items() if self._is_stale(name, application)}
         newly_stale = stale - self._refreshed_as_stale - self.possibly_idle
@@ -290,7 +295,8 @@ class _Watch:
         if status_time is None or status_time != first_status_time:
             return False
         age = self._start - status_time
-        return age > _MAX_STATUS_AGE and age / _MAX_STATUS_AGE_IN_INTERVALS > self._argocd_interval
+        has_missed_refreshes = age / _MAX_STATUS_AGE_IN_INTERVALS > self._argocd_interval
+        return age > _MAX_STATUS_AGE and has_missed_refreshes
 
     def _inspect_pods(self, rollout: Rollout, snapshot: ClusterSnapshot) -> Rollout:
         """Explain the findings, and look for a crash loop in the Applications that Argo CD reports as healthy."""
@@ -312,10 +318,11 @@ class _Watch:
         """
         unhealthy = {finding.application for finding in rollout.findings}
         is_catalog_synced = self._catalog not in unhealthy
-        own = {str(each) for each in self._applications if str(each) in live and live[str(each)].source == each.source}
+        sources = ((str(application), application.source) for application in self._applications)
+        matching = {name for name, source in sources if name in live and live[name].source == source}
         now = time.monotonic()
         names = set()
-        for name in unhealthy & own:
+        for name in unhealthy & matching:
             due = self._next_refresh.get((name, is_catalog_synced))
             # `wait` does not return during a refresh, so repeating one would delay the report of a failed sync.
             if due is None or (rollout.state.is_awaited and due <= now):
@@ -370,14 +377,15 @@ def _warn_of_findings(
     unit: ResolvedUnit,
     context: ExecutionContext,
     findings: Sequence[UnhealthyApplication],
-    failing: State,
+    *,
+    failed_from: State,
     ending: str = "",
 ) -> None:
-    """Word a finding as a failure if its state is `failing` or worse. `ending` is the reason that the wait ended."""
+    """Word a finding as a failure if its state is `failed_from` or worse. `ending` says why the wait ended."""
     for finding in findings[:_MAX_WARNINGS]:
         obstacle = finding.obstacle
         problem = f"{ending}, and {obstacle.problem}" if ending else obstacle.problem
-        _warn(unit, context, Obstacle(problem, obstacle.fix), has_failed=finding.state >= failing)
+        _warn(unit, context, Obstacle(problem, obstacle.fix), has_failed=finding.state >= failed_from)
 
 
 def _obstacle(error: Exception) -> Obstacle:

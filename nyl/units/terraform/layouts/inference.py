@@ -60,18 +60,19 @@ def infer_deployments(layout: Layout) -> list[RootDeployment]:
         from_path = by_directory.get(root.directory)
         environment = from_path.environment if from_path else None
         if root.is_terragrunt:
-            of_root = [RootDeployment(root.directory, environment)]
+            root_deployments = [RootDeployment(root.directory, environment)]
         elif projects := [project for project in layout.projects if project.directory == root.directory]:
-            of_root = _atlantis_deployments(root, from_path, projects, layout.files)
+            root_deployments = _atlantis_deployments(root, from_path, projects, layout.files)
         elif root.directory in non_samples:
-            of_root = file_deployments(root, environment, layout.files, module_names)
-            of_root = [_with_problem(deployment, layout.unlisted) for deployment in of_root]
+            root_deployments = file_deployments(root, environment, layout.files, module_names)
+            root_deployments = [_with_problem(deployment, layout.unlisted) for deployment in root_deployments]
         else:
-            of_root = [RootDeployment(root.directory)]
-        deployments += [_with_pattern(deployment, from_path) for deployment in of_root]
+            root_deployments = [RootDeployment(root.directory)]
+        deployments += [_with_pattern(deployment, from_path) for deployment in root_deployments]
     hints = {root.directory: root.hints for root in layout.roots if root.directory in non_samples}
     deployments = _with_hinted_environments(deployments, hints)
-    return _with_unique_patterns(_with_unnamed_production(deployments, hints))
+    deployments = _with_unnamed_production(deployments, hints)
+    return _with_unique_patterns(deployments)
 
 
 def with_environment_names(deployments: Sequence[RootDeployment], names: Collection[str]) -> list[RootDeployment]:
@@ -124,8 +125,8 @@ def _with_one_spelling(deployments: Sequence[RootDeployment], existing: Collecti
     for name in counts.keys() - set(existing):
         synonyms = [other for other in preferred if is_same_environment(name, other)]
         patterns = [each.pattern for each in deployments if each.environment in synonyms]
-        has_module_in_both = len(set(patterns)) < len(patterns)
-        if not has_module_in_both:
+        would_collide = len(set(patterns)) < len(patterns)
+        if not would_collide:
             renamed[name] = synonyms[0]
     return [replace(each, environment=renamed.get(each.environment, each.environment)) for each in deployments]
 
@@ -190,20 +191,20 @@ def _project_environments(
     paths = [posixpath.relpath(f"/{path}", f"/{deployment.directory}") for path in files]
     values = (*settings.get("backend", {}).values(), *settings.get("variables", {}).values())
     # A project or workspace is often named after its directory, whose words were already considered.
-    seen = set(words(deployment.directory))
-    in_workspace_or_paths = [
-        word for text in (workspace, *reversed(paths)) for word in stages(text) if word not in seen
-    ]
+    directory_words = set(words(deployment.directory))
+    workspace_and_paths = (workspace, *reversed(paths))
+    stage_words = [word for text in workspace_and_paths for word in stages(text) if word not in directory_words]
     find_stages = clear_stages if is_only_project else stages  # `clear_stages` omits ambiguous words, such as `test`
-    in_name_or_values = [word for text in (name, *values) for word in find_stages(text) if word not in seen]
-    fallback = [] if from_path else in_name_or_values[:1]
-    yield from (as_name([word]) for word in in_workspace_or_paths or fallback)
+    in_name_or_values = [word for text in (name, *values) for word in find_stages(text) if word not in directory_words]
+    if not stage_words and not from_path:
+        stage_words = in_name_or_values[:1]
+    yield from (as_name([word]) for word in stage_words)
     if from_path:
         yield from_path.environment
     elif not is_only_project:
-        label = as_name(words(name if workspace == "default" else workspace))
-        if label:
-            yield label
+        workspace_or_name = as_name(words(name if workspace == "default" else workspace))
+        if workspace_or_name:
+            yield workspace_or_name
 
 
 def _with_hinted_environments(deployments: Sequence[RootDeployment], hints: _Hints) -> list[RootDeployment]:
