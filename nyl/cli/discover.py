@@ -101,13 +101,13 @@ def _open_project(directory: Path) -> "Workspace":
     repository = Repository.discover(directory, process.environ, process.clock)
     projects = [project.resolve() for project in worktree_projects(repository)]
     if repository.root is not None and not projects:
-        return Workspace.unconfigured(repository, process.environ, process.clock, lambda _: None)
+        return Workspace.unconfigured(repository, process.environ, process.clock, listener=lambda _event: None)
     start = directory
     for candidate in (directory, process.cwd.resolve()):
         if any(candidate.is_relative_to(project) for project in projects):
             start = candidate
             break
-    return Workspace.open(start, process.environ, process.clock, lambda _: None)
+    return Workspace.open(start, process.environ, process.clock, listener=lambda _event: None)
 
 
 def _units_text(report: "Report") -> str:

@@ -61,7 +61,8 @@ class Corrector:
             # A template such as `enabled: '{{ CONDITION }}'` renders a string, unless it uses the `native` filter.
             # Suggesting `enabled: false` would drop the condition, and could disable a deployed unit.
             return "write a constant without quotes, and a condition as `'{{ (CONDITION) | native }}'`"
-        if corrected == value or len(_yaml_line(corrected)) > _MAX_VALUE_LENGTH:
+        is_unchanged = corrected == value
+        if is_unchanged or len(_yaml_line(corrected)) > _MAX_VALUE_LENGTH:
             corrected = self._example(schema)
         if isinstance(key, str):
             fix = f"write {self._field_text(key, corrected, schema)}"

@@ -163,7 +163,9 @@ class Start(Struct, frozen=True):
         `unused` lists the secrets that the tool does not read, as reported in `Preflight.unused`.
         """
         missing = [f"environment variable {name} is not set in this job" for name in self.lacking if name not in unused]
-        return Failed(FailureCategory.CREDENTIALS, True, "; ".join(missing), started=False) if missing else None
+        if not missing:
+            return None
+        return Failed(FailureCategory.CREDENTIALS, retryable=True, message="; ".join(missing), started=False)
 
 
 class Preflight(Struct, frozen=True):
@@ -191,7 +193,7 @@ class Choices(Struct, frozen=True):
         """Return the choices for a declared unit."""
         default = config.unit_defaults.get(unit.kind, {}).get("env")
         inherits_env = default is not None and default == unit.spec.get("env")
-        return cls(True, environment.admission.passthrough, inherits_env)
+        return cls(is_editable=True, admitted=environment.admission.passthrough, inherits_env=inherits_env)
 
     def fix(self, withheld: Withheld) -> str:
         """Return advice on how to pass the variable to the unit, and how to run without it."""

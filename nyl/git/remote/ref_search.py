@@ -14,7 +14,7 @@ from fnmatch import fnmatchcase
 from msgspec import Struct, field
 
 from nyl.git.history import Reachability, fetch_between, is_ancestor, search_history
-from nyl.git.local_refs import list_refs
+from nyl.git.local_refs import list_refs as list_local_refs
 from nyl.git.remote.remotes import Remote
 from nyl.git.repository import Repository
 from nyl.git.shallow import FULL_DEPTH, stored_parents
@@ -123,19 +123,22 @@ class WatchingRemote(Remote):
         The watched refs are fetched too, and recorded in `WatchedRefs`. They are returned only if a pattern matches.
         """
         watched = self._watched
-        added = self._refs_to_add(tips, complete)
-        requested = (*tips, *added, *complete)
+        extra_refs = self._refs_to_add(tips, complete)
+        requested = (*tips, *extra_refs, *complete)
         states_read_before = frozenset(watched.states)
-        if tips or self._has_unfetched(added):
-            refs = self._fetch_tips((*tips, *added), complete, watched.depth)
+        needs_depth = bool(tips) or self._has_unfetched(extra_refs)
+        if needs_depth:
+            refs = self._fetch_tips((*tips, *extra_refs), complete, watched.depth)
             watched.depth = 1
         else:
             # Refs that were fetched before need no `--depth`. It would also cut the history of the state refs, which
             # takes a second round trip to repair.
             refs = super().fetch_tips(tips=(), complete=requested)
+
         moved = {ref: refs[ref] for ref in watched.wanted & refs.keys() if refs[ref] != watched.fetched.get(ref)}
         watched.fetched.update({ref: refs.get(ref) for ref in requested})
-        watched.fetched_with.update(dict.fromkeys(requested, states_read_before.union(refs.values())))
+        known_commits = states_read_before.union(refs.values())
+        watched.fetched_with.update(dict.fromkeys(requested, known_commits))
         if self.repository.is_shallow:
             self._fill_gaps(moved)
         return matching(refs, (*tips, *complete))
@@ -147,12 +150,12 @@ class WatchingRemote(Remote):
         return self._watched.listings[patterns]
 
     def _refs_to_add(self, tips: Sequence[str], complete: Sequence[str]) -> list[str]:
-        watched = self._watched
+        unrequested = self._watched.wanted.difference(tips, complete)
         # Every read of nyl's state fetches all watched refs again, so that they can be compared with that state.
         if complete or self._has_unfetched(tips):
-            return sorted(watched.wanted.difference(tips, complete))
+            return sorted(unrequested)
         # The caller only updates refs that it has fetched before, so add only the watched refs that are still missing.
-        return sorted(watched.wanted.difference(watched.fetched, tips, complete))
+        return sorted(unrequested.difference(self._watched.fetched))
 
     def _has_unfetched(self, refs: Sequence[str]) -> bool:
         return not self._watched.fetched.keys() >= set(refs)
@@ -164,7 +167,7 @@ class WatchingRemote(Remote):
             # The default branch is tracked as `refs/remotes/<remote>/HEAD`.
             if name := self.tracking_ref("refs/heads/HEAD" if ref == "HEAD" else ref):
                 tracking_refs[ref] = name
-        tracked = list_refs(self.repository, *tracking_refs.values()) if tracking_refs else {}
+        tracked = list_local_refs(self.repository, *tracking_refs.values()) if tracking_refs else {}
         for ref, name in tracking_refs.items():
             if name in tracked:
                 fetch_between(self, tracked[name], tips[ref], [ref])

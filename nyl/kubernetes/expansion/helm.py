@@ -114,8 +114,8 @@ class Program:
 
     def online(self, arguments: Sequence[str], variables: Mapping[str, str] | None = None) -> HelmAnswer:
         """Run with the user's credentials, proxies and certificates, and additional `variables`."""
-        own = {"LC_ALL": "C", "KUBECONFIG": os.devnull, **self._storage_variables(), **(variables or {})}
-        return self._run(arguments, {**self._environ, **own})
+        overrides = {"LC_ALL": "C", "KUBECONFIG": os.devnull, **self._storage_variables(), **(variables or {})}
+        return self._run(arguments, {**self._environ, **overrides})
 
     def _storage_variables(self) -> dict[str, str]:
         home = self._scratch / "home"
@@ -221,7 +221,10 @@ def _query_version(environ: Mapping[str, str], name: str, cancellation: Cancella
         version = answer.stdout.decode(errors="replace")
         if not answer.failure and version_number(version):
             return version
-    # A development build reports no version, so only its file can identify it.
+    return _file_fingerprint(executable)  # A development build reports no version, so only its file can identify it.
+
+
+def _file_fingerprint(executable: str) -> str:
     real = Path(executable).resolve()
     try:
         stat = real.stat()
@@ -249,26 +252,26 @@ def _failure_reason(program: Program, result: ToolResult, errors: str) -> str:
     return f"it printed more than {MAX_CAPTURED_BYTES // 1024**2} MiB" if result.truncated else ""
 
 
-def _parse(text: str, template: Manifest, title: str, warnings: list[Diagnostic] | None) -> list[Manifest]:
+def _parse(text: str, requester: Manifest, title: str, warnings: list[Diagnostic] | None) -> list[Manifest]:
     def warn_duplicate(key: str, line: int) -> None:
         if warnings is not None:
             source = _source_at(text, line) or f"line {line}"
             problem = f"{title} has the duplicate key {key!r} in {source}; the last value is used"
-            warnings.append(template.warning(problem, "check that the rendered value is the intended one"))
+            warnings.append(requester.warning(problem, "check that the rendered value is the intended one"))
 
     def warn_tag(tag: str, line: int) -> None:
         if warnings is not None:
             source = _source_at(text, line) or f"line {line}"
             problem = f"{title} has an unquoted {tag} in {source}; like kubectl, nyl reads it as a tag and drops it"
             fix = "if it is part of the value, put the value in quotes"
-            warnings.append(replace(template.warning(problem, fix), quotes_value=True))
+            warnings.append(replace(requester.warning(problem, fix), quotes_value=True))
 
     try:
         parsed = read_manifests(text, title, on_duplicate=warn_duplicate, reject_sops=True, on_unknown_tag=warn_tag)
     except SopsEncrypted as error:
         line = error.diagnostic.location.line if error.diagnostic.location else 0
-        raise SopsEncrypted(f"{_source_at(text, line) or 'a document'} from {title}", template.location) from None
-    return [replace(template, value=item.value, helm_source=item.helm_source) for item in parsed]
+        raise SopsEncrypted(f"{_source_at(text, line) or 'a document'} from {title}", requester.location) from None
+    return [replace(requester, value=item.value, helm_source=item.helm_source) for item in parsed]
 
 
 def _source_at(text: str, line: int) -> str | None:
@@ -277,11 +280,11 @@ def _source_at(text: str, line: int) -> str | None:
     return above[-1].strip() if above else None
 
 
-def _output_error(error: NylError, text: str, template: Manifest, title: str) -> NylError:
+def _output_error(error: NylError, text: str, requester: Manifest, title: str) -> NylError:
     diagnostic = error.diagnostic
     line = diagnostic.location.line if diagnostic.location else 0
     source = _source_at(text, line)
-    location = template.location
+    location = requester.location
     problem = f"{title} produced invalid Kubernetes YAML" + (f" in {source}" if source else "")
     return NylError(
         diagnostic.code,

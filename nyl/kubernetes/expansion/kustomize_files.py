@@ -135,8 +135,8 @@ class _Kustomization:
             return entry
         is_inline = "\n" in entry or entry.startswith("{")
         if is_inline:
-            rewritten = self._add_plugin_files(entry.encode()) if is_plugin else None
-            return rewritten or entry
+            new_text = self._add_plugin_files(entry.encode()) if is_plugin else None
+            return new_text or entry
         entry, files = self._read_resource(entry)
         self._files |= files
         if is_plugin:
@@ -155,7 +155,8 @@ class _Kustomization:
         # What remains is a file outside this directory, or a base behind a symlink.
         entry = self._copy_outside_file(entry)
         path = local_path(entry, self._directory)
-        if path in self._files:
+        is_copied_file = path in self._files
+        if is_copied_file:
             return entry, {path: self._files[path]}
         # Kustomize resolves a base's own references from its real directory.
         real = self._reader.resolve(path)
@@ -184,11 +185,11 @@ class _Kustomization:
             return
         repository = str(chart.get("repo") or "")
         version = str(chart.get("version") or "")
-        inner = f"{name}-{version}/{name}" if version and repository else str(name)
-        folder = self._reader.resolve(local_path(f"{home}/{inner}", self._directory))
+        path_in_home = f"{name}-{version}/{name}" if version and repository else str(name)
+        folder = self._reader.resolve(local_path(f"{home}/{path_in_home}", self._directory))
         contents = self._reader.directory(folder, self._reader.listing(folder), f"the chart in {folder}")
         self._collector.charts.append(DeclaredChart(repository, str(name), version, has_local_copy=bool(contents)))
-        copy = local_path(f"{self._path_of_copy(home)}/{inner}", self._directory)
+        copy = local_path(f"{self._path_of_copy(home)}/{path_in_home}", self._directory)
         self._files |= {posixpath.join(copy, path): data for path, data in contents.items()}
 
     def _relocate(self, value: Any, field: str = "") -> Any:

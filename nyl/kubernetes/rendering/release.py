@@ -151,8 +151,8 @@ def render_releases(
                 problems.add(with_repository_url(error, job.source.origin))
                 continue
             if any(is_expandable(manifest, job.project.aliases) for manifest in bundle.manifests):
-                recorded = published if published and published.has(job) else None
-                pending.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander, recorded)))
+                reusable = published if published and published.has(job) else None
+                pending.append((job, bundle, pool.submit(_expand_bundle, job, bundle, expander, reusable)))
             else:
                 yield from _collect_result(job, bundle, ExpandedRelease(bundle.manifests), scopes, problems)
             while len(pending) > max_pending:
@@ -188,19 +188,19 @@ class ReleaseFiles:
         facts = file_facts(placed, content)
         assert facts.identity is not None
         # `facts.identity` finds duplicates, and omits the namespace of a cluster-wide kind. `identity` names the file.
-        identity = placed.identity
-        if identity.is_generated:
+        file_identity = placed.identity
+        if file_identity.is_generated:
             # Several hooks can have the same `generateName`, so their files are numbered.
-            self._hooks_per_prefix[identity] += 1
-            name = f"{identity.name}.hook-{self._hooks_per_prefix[identity]}"
-            identity = ObjectIdentity(identity.group, identity.kind, identity.namespace, name)
+            self._hooks_per_prefix[file_identity] += 1
+            name = f"{file_identity.name}.hook-{self._hooks_per_prefix[file_identity]}"
+            file_identity = ObjectIdentity(file_identity.group, file_identity.kind, file_identity.namespace, name)
         elif (first := self._by_identity.get(facts.identity)) is not None:
             if first.value == placed.value:
                 return  # An exact duplicate is written once.
             origin = f"{first.location}{_origin_of(first)}"
             raise duplicate_object_error(facts.identity, origin, facts.origin, _origin_of(placed))
         self._by_identity[facts.identity] = placed
-        path = manifest_path(identity)
+        path = manifest_path(file_identity)
         if path in self.files:
             raise _path_collision_error(path, self.files[path], placed)
         self.files[path] = facts
@@ -291,8 +291,8 @@ def _expand_bundle(
     if published is not None:
         # Find the Release's source files and downloads without running a tool. `restore` checks whether they changed.
         dependencies = expander.expand(bundle.manifests, replace(context, only_inputs=True))
-        without_files = _render_files(job, bundle, replace(dependencies, manifests=()), {})
-        if reused := published.restore(job, without_files.release):
+        release_without_files = _render_files(job, bundle, replace(dependencies, manifests=()), scopes={}).release
+        if reused := published.restore(job, release_without_files):
             return reused
     return expander.expand(bundle.manifests, context)
 

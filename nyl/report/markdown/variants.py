@@ -79,15 +79,15 @@ def shortened(text: str, most: int) -> str:
 
 def largest_fitting(render: Callable[[int], str], room: int) -> str:
     """Call `render` with a decreasing length until the result has at most `room` bytes. Return '' if it never does."""
-    most = room
-    while most > 0:
-        text = render(most)
+    length = room
+    while length > 0:
+        text = render(length)
         size = len(text.encode())
         if size <= room:
             return text
-        proportional = most * room // size
+        proportional = length * room // size
         # Shrink by at least 2%, because a result that is only a few bytes too long would take many rounds.
-        most = min(proportional, most - most // 50 - 1)
+        length = min(proportional, length - length // 50 - 1)
     return ""
 
 

@@ -135,7 +135,8 @@ def _terms(node: Node) -> list[Expression]:
 
 
 def _postfix(term: Expression, node: Node) -> Expression:
-    if term[0] == "operator" and term[1]:  # the grammar can read `a == b.c` as `(a == b).c`
+    is_operation = term[0] == "operator" and term[1] != ""  # `_unknown_result` has an empty symbol
+    if is_operation:  # the grammar can read `a == b.c` as `(a == b).c`
         return (*term[:-1], _postfix(term[-1], node))
     if node.type == "get_attr":
         return ("get", None, term, ("literal", _text(node.children[-1])))
