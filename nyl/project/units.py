@@ -42,9 +42,9 @@ PUBLICATION_KIND = "KubernetesPublication"
 DEPENDENCY_DIRECTORIES = "dependsOnDirectories"
 """A spec field that nyl adds to a Terragrunt unit, to stop the teardown of the units that it depends on.
 
-It lists the directories of the `dependency` blocks for which neither the unit's environment nor its `dependsOn` has a
-unit. Suppose that `app` depends on `../net`, and the file that declares the unit `net` is deleted. `app` no longer has
-a dependency on `net`, but this field lists the directory, so nyl does not tear down `net`.
+Suppose that `app` has a `dependency` block for `../net`, and the file that declares the unit `net` is deleted. nyl
+finds no unit for that directory in `app`'s environment or its `dependsOn`, so it lists the directory in this field.
+The removed unit `net` is then not torn down.
 """
 DEPENDENCY_RESOURCES = "dependsOnResources"
 """A spec field in which nyl lists the resources that a unit reads, but that belong to no declared unit.
@@ -155,6 +155,7 @@ class UnitDocument(Struct, frozen=True):
     index: int
     """The document's zero-based position in the file."""
     spec_line: int
+    """The line of the `spec:` key."""
     spec_digest: str
     """SHA-256 of the spec text."""
     templated: bool = True
@@ -179,19 +180,19 @@ class RenderedUnit(Struct, frozen=True):
     deletion_policy: DeletionPolicy | None
     timeout: timedelta
     passthrough: tuple[str, ...]
+    """`spec.env.passthrough`: the runner's environment variables that the unit receives."""
     secrets: Mapping[str, str]
     """Maps environment variable names to secret keys."""
     moved_from: str | None = None
     """The last name in `spec.movedFrom`, which lists the unit's former names."""
 
     # The remaining fields are empty after rendering. The engine sets them when it analyzes the unit's files.
+    # A Terragrunt `dependency` block makes its producer `derived`. A `terraform_remote_state` block makes its producer
+    # `followed`, and also `inferred` unless the unit already depends on it.
     derived: tuple[UnitAddress, ...] = ()
-    """The producers that the unit's files require by directory, as Terragrunt's `dependency` blocks do.
-
-    The addresses are relative to the unit's environment.
-    """
+    """The producers that the unit's files require by directory, with addresses relative to its environment."""
     followed: tuple[UnitAddress, ...] = ()
-    """The producers whose resources the unit reads, as through `terraform_remote_state`.
+    """The producers whose resources the unit reads.
 
     The unit runs again after one of them has run, although they are not part of its execution key.
     """

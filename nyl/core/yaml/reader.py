@@ -31,6 +31,7 @@ from nyl.core.yaml.scalars import DEPTH_LIMIT, ScalarRefused, ScalarRules, Stric
 
 _MAX_ALIAS_BYTES = 16 * 1024 * 1024
 _BOM = b"\xef\xbb\xbf"
+# libyaml reports `!!str` as `tag:yaml.org,2002:str`. Any tag that these three sets lack, such as `!Ref`, is unknown.
 _STRING_TAGS = frozenset({"!", "tag:yaml.org,2002:str"})
 _COLLECTION_TAGS = frozenset(
     {None, "!", *(f"tag:yaml.org,2002:{name}" for name in ("map", "seq", "set", "omap", "pairs"))}
@@ -219,6 +220,7 @@ class Reader:
             self._reject(str(error), _line(event), error.fix)
 
     def _tolerate_tag(self, event: Any) -> bool:
+        """Pass an unknown tag to `on_unknown_tag`, if that is set. Return whether it was passed."""
         if self._on_unknown_tag is None or event.tag in _TYPE_TAGS:
             return False
         self._on_unknown_tag(event.tag, _line(event) + self._offset)
@@ -226,7 +228,9 @@ class Reader:
 
     def _stays_text(self, text: str, depth: int) -> bool:
         """Return whether a plain scalar is an entry of one of the `text_fields`, and must be read as a string."""
-        # `depth` counts the lists and mappings around the scalar, but only mappings add to the key path.
+        # `depth` counts the lists and mappings around the scalar, but only mappings add to the key path:
+        #     spec: {command: [0755]}     depth 3, key path (spec, command)
+        #     spec: {values: {a: 0755}}   depth 3, key path (spec, values, a)
         collection_path = tuple(self._key_path[: depth - 1])
         if collection_path not in self._text_fields:
             return False
@@ -237,7 +241,10 @@ class Reader:
         return loses_spelling(text)
 
     def _record_anchor(self, event: Any, node_number: int, value: Any) -> Any:
-        """Return `value`, and store it if it has an anchor. `node_number` includes the value's own node."""
+        """Return `value`, and store it if it has an anchor such as `&a`.
+
+        The value consists of the nodes from `node_number`, which is its own, up to the last one that was read.
+        """
         if event.anchor is not None and type(event) is not AliasEvent:
             self._anchors[event.anchor] = (value, self._node_count - node_number + 1)
         return value

@@ -49,7 +49,10 @@ It exceeds `DEPTH_LIMIT` because nyl may insert another unit's nested output at 
 
 
 class YamlError(NylError):
-    """NYL-YAML-INVALID. `unsupported` marks valid YAML that nyl rejects; `reason` excludes the location."""
+    """NYL-YAML-INVALID, with a message such as "web.yaml:3 is not valid YAML: `reason`".
+
+    With `unsupported`, the message says "uses unsupported YAML", because the YAML is valid but nyl rejects it.
+    """
 
     def __init__(
         self, location: Location, reason: str, fix: str, *, unsupported: bool = False, is_stray_text: bool = False
@@ -65,7 +68,7 @@ class YamlError(NylError):
 
 
 class ScalarRefused(ValueError):
-    """An ambiguous or unsupported scalar. `meant` is how to write it as a number, such as `0o755` for `0755`."""
+    """An ambiguous or unsupported scalar. For `0755`, the fix suggests quotes, or `meant`, the number `0o755`."""
 
     def __init__(self, reason: str, meant: str | None = None) -> None:
         super().__init__(reason)
@@ -90,7 +93,7 @@ class ScalarRules(Protocol):
 
 
 class WrittenFloat(float):
-    """A float that preserves its source text, such as 1.10."""
+    """A float from a Kubernetes manifest, such as `1.10`, that the YAML writer prints as `text` instead of `1.1`."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -102,7 +105,7 @@ class StrictRules:
     merges = True
 
     def plain(self, text: str) -> Any:
-        """Resolve a plain scalar."""
+        """Raise ScalarRefused for an ambiguous number, such as `0755`."""
         return plain_value(text)
 
     def key(self, text: str) -> str:
@@ -128,10 +131,10 @@ class StrictRules:
 
 
 class SpellingRules(StrictRules):
-    """Reads a number as a string if its spelling would be lost, such as `0xFF` in a secrets file."""
+    """Reads a number as a string if its spelling would be lost."""
 
     def plain(self, text: str) -> Any:
-        """Resolve a plain scalar."""
+        """Return `0xFF` as a string, and `255` as a number."""
         return text if loses_spelling(text) else plain_value(text)
 
 
@@ -186,9 +189,10 @@ def float_text(value: float) -> str:
 
 
 def changes_type(text: str, rules: ScalarRules) -> bool:
-    """Return whether a string needs quotes, because `rules` would reject it or its value would print differently.
+    """Return whether a string needs quotes, because it would be rejected or printed differently without them.
 
-    In addition to numbers such as `0xFF`, this includes null, booleans and `3.0`. `42` and `abc` need no quotes.
+    That is true of `0755` and `0xFF`, and unlike `loses_spelling`, also of `null`, `true` and `3.0`. It is false for
+    `abc`, and for `42`, which becomes a number but prints the same.
     """
     try:
         value = rules.plain(text)

@@ -9,9 +9,10 @@ out with few runs of Helm, nyl rewrites temporary copies of the templates:
 1. *Guard*: `{{ randAlphaNum 16 }}` becomes `{{ fail 16 }}`. If the guarded chart renders, no replaced call ran. Its
    output then equals the original chart's, and one render is enough.
 2. *Backdate*: otherwise, nyl renders the original chart and compares it with repeat renders. In those, `now` becomes a
-   past date, because two renders within a second would have the same timestamp.
+   past date, because two renders within a second would have the same timestamp. Every second repeat also
+   reverses the result of `keys` and `values`, to reveal a dependence on the order of a map.
 
-A third rewrite serves a warning. To *probe* a chart, nyl makes `.Capabilities.APIVersions.Has` fail with the API's name
+A last rewrite serves a warning. To *probe* a chart, nyl makes `.Capabilities.APIVersions.Has` fail with the API's name
 whenever it would return false. That reveals the APIs that the chart checks for, but that the Cluster does not declare.
 """
 
@@ -111,7 +112,7 @@ class ChartRenderer:
             except _RemoteSchema:
                 # A schema only validates the values, so the output is the same without it.
                 output = self._render(replace(call, options=(*call.options, _SKIP_SCHEMA)), variants)
-            is_stable = not variants
+            is_stable = not variants  # The cache holds only one output, so a cache hit would hide the variants.
             if is_stable:
                 self._outputs.put(key, output)
         if warnings is not None:
@@ -119,7 +120,7 @@ class ChartRenderer:
         return zlib.decompress(output.compressed)
 
     def _render(self, call: ChartCall, variants: list[bytes] | None) -> _Output:
-        undeclared: list[str] = []
+        undeclared: list[str] = []  # Both methods append the undeclared APIs that their probes find.
         output = self._render_guarded(call, undeclared)
         if output is None:
             output = self._render_repeatedly(call, variants, undeclared)
@@ -277,6 +278,9 @@ def _warnings(call: ChartCall, output: _Output) -> Iterator[Diagnostic]:
         yield warning(problem, declare_fix(call.cluster, "kubeVersion"))
 
 
+# Comparing renders
+
+
 def stable_objects(
     call: ChartCall, renders: Sequence[Sequence[Manifest]], warnings: list[Diagnostic]
 ) -> Sequence[Manifest]:
@@ -340,6 +344,8 @@ def _unstable_error(call: ChartCall, templates: Iterable[str]) -> NylError:
     )
 
 
+# Finding nondeterministic calls
+
 _HIGH_ENTROPY = (
     "now|ago|date|dateInZone|date_in_zone|htmlDate|htmlDateInZone|unixEpoch|"
     "randAlpha|randAlphaNum|randAscii|randNumeric|randBytes|uuidv4|"
@@ -350,7 +356,7 @@ _HIGH_ENTROPY = (
 _LOW_ENTROPY = "keys|values|shuffle|randInt"
 """Functions with few possible results, so that two renders can match by chance. `keys` and `values` vary in order."""
 _ACTION = re.compile(r"\{\{(?!-?\s*/\*).*?\}\}", re.DOTALL)
-"""A whole action that is not a comment. Unlike `_ACTION_CODE`, it ends at the first `}}`, even inside a string."""
+"""A Go template *action*, the text from `{{` to the first `}}`, unless it is a comment."""
 _REPEATS_BY_FUNCTION = {
     re.compile(rf"(?<![\w.$\"])(?:{functions})\b"): count
     for functions, count in ((_LOW_ENTROPY, 4), (_HIGH_ENTROPY, 1))
@@ -411,10 +417,11 @@ def _unpack_subchart(path: str, data: bytes) -> ChartContent | None:
         return None
 
 
-# These expressions parse Go templates. An *action* is the text from `{{` to `}}`.
+# Guarding and probing
+
 _GO_STRING = r""""(?:[^"\\]++|\\.)*"|`[^`]*+`|'(?:[^'\\]|\\.)*'"""
 _ACTION_CODE = re.compile(rf"""\{{\{{(?:(?:-\s)?/\*.*?\*/|(?P<code>(?:[^"`'}}]++|{_GO_STRING})*))""", re.DOTALL)
-"""A comment, or an action without its closing braces. The group `code` is set only for an action."""
+"""Like `_ACTION`, but skips a `}}` in a string, and omits the closing braces. A comment matches without `code`."""
 _ARGUMENTS = rf"""(?>(?:[^|()"`']|{_GO_STRING}|\((?:[^()"`']|{_GO_STRING})*\))*)"""
 """A call's arguments, up to the next `|` or unmatched `)`."""
 _PIPE_IGNORING_ORDER = r"\|\s*(?:uniq\s*\|\s*)?(?:sortAlpha|len|has|empty)\b"
@@ -524,6 +531,8 @@ def _probe_chart(content: ChartContent, exempt: Sequence[str]) -> ChartContent:
             files[path] = text.encode(errors="surrogateescape")
     return content if files == content.files else ChartContent(files)
 
+
+# Backdating
 
 _NOW = re.compile(r"\"(?:\\.|[^\"\\])*\"|`[^`]*`|(?<![\w.$])now\b(?!\s*:=)")
 """Matches a call of `now`. It also matches whole strings, so that the word is not found inside one."""

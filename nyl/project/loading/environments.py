@@ -1,7 +1,7 @@
 """Build Environments and the other non-unit resources from documents that have passed their JSON Schema.
 
-Each `build_` function takes `found`, the documents of one kind with their locations. Repositories and groups are built
-first, because `build_environments` needs them for these steps:
+The parameter `found` has the documents of one kind, with their locations. Repositories and groups are built first,
+because `build_environments` needs them for these steps:
 
 1. `merged_spec` adds the defaults of the EnvironmentGroups that select the Environment by its labels.
 2. `_environment` converts the spec, and checks its ref names and state path.
@@ -254,6 +254,9 @@ def _jinja_document(name: str, labels: Mapping[str, str], spec: Mapping[str, Any
     }
 
 
+# Merging the defaults of EnvironmentGroups
+
+
 class _Conflict(Struct, frozen=True):
     """Two groups that set different defaults for the field at `path`."""
 
@@ -365,6 +368,9 @@ def _conflict_error(environment: str, conflict: _Conflict) -> NylError:
     )
 
 
+# Checking for state collisions
+
+
 class _RefName(Struct, frozen=True):
     """A ref or ref directory that an environment uses in one repository."""
 
@@ -420,6 +426,7 @@ def _ref_names(environment: Environment) -> Iterator[_RefName]:
 
 
 def _check_state_paths(environments: Iterable[Environment], problems: Problems) -> None:
+    """Report overlapping directories in a shared state ref, once for each pair of environments."""
     by_ref: dict[tuple[str, str], list[Environment]] = {}
     for environment in environments:
         state = environment.state
@@ -457,6 +464,9 @@ def _collision_error(environment: Environment, message: str, fix: str) -> NylErr
         location=environment.location,
         environment=environment.name,
     )
+
+
+# Checking the defaults of units
 
 
 def check_defaults(

@@ -68,6 +68,7 @@ class Session:
         owner: StateOwner | None = None,
     ) -> None:
         self._owner = owner
+        """The project that uses this state."""
         self.snapshot = snapshot
         """The state to base decisions on. `commit` refreshes it before raising StateMoved."""
         self._access = access
@@ -75,7 +76,11 @@ class Session:
         self._grant = grant
         """The result of taking the lease: the fetched tips, and the dead runs and their holds."""
         self._own_refs = OwnRefs(access, request, grant, snapshot)
-        """This run's refs. `position` has their last known commits, and `pending` the results not yet pushed."""
+        """This run's lease, run ref and signals ref.
+
+        `position` has their last known commits, and `pending` the results not yet pushed. After a push, the session
+        calls `adopt` to move to the new position if the push is confirmed, or else `catch_up` with the fetched tips.
+        """
         self._lease_release = LeaseRelease(access, self._own_refs, grant)
         """Makes the last push. The session records in it how far the run has come:
 
@@ -127,6 +132,7 @@ class Session:
                 self._save_locally(RunState.RUNNING)
 
         # Git hosts report some internal errors as rejections, so retry those too if results are at stake.
+        # `idle` runs between the attempts.
         outage.retry(push, rejections=bool(own_refs.pending), idle=save_new_results)
         self._end_outage()
         return dict(own_refs.holds)
@@ -197,7 +203,7 @@ class Session:
         """
         transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
         self._write_transition(transition_push, self._attempt_amend)
-        # `_mark_landed` has set this, but the lease is still held and the run continues.
+        # Every successful `_write_transition` sets `landed`. Undo that, because this run keeps the lease and continues.
         self._lease_release.landed = False
         tips = self._grant.tips
         new_tips = replace(tips, commits={**tips.commits, **transition_push.tips})
@@ -236,7 +242,7 @@ class Session:
         has_unrecorded_break = bool(self.lease.taken_over)
         if not wrote_transition and not has_unrecorded_break:
             lease_release.consumed = self._refs_to_delete(consumes or Consumption())
-        # With a `handover`, the same push takes the next environment's lease.
+        # `leave` deletes the lease and the run's refs. With a `handover`, it also takes the next environment's lease.
         push_release = partial(lease_release.leave, self._request.handover)
         try:
             # A landed lease blocks no other run, so only a run without a transition retries during an outage.
@@ -284,7 +290,7 @@ class Session:
             released = self._lease_release.leave()  # changes nothing if a hold has just arrived
             if released.ended:
                 return Released()
-        return self._lease_release.finish()
+        return self._lease_release.finish()  # keeps the run ref
 
     def abandon(self) -> None:
         """Cancel and ignore failures, so that the caller can report its original error."""
@@ -320,6 +326,7 @@ class Session:
         return replace(transition, record=replace(record, project=self._owner.record()))
 
     def _write_transition(self, transition_push: TransitionPush, attempt_push: _PushAttempt) -> Landed:
+        """Push a transition with one of the `_attempt_` methods, retrying through outages and races."""
         try:
             landed = self._outage.retry(partial(self._repeat_with_rebase, transition_push, attempt_push))
         except NylError as error:

@@ -128,7 +128,7 @@ def run_step(
         results = context.temporary / "attestations.json"
         results.unlink(missing_ok=True)
         files = replace(files, attestations=results)
-    # Python buffers its output when it is not connected to a terminal.
+    # Without PYTHONUNBUFFERED, a Python script's output would arrive late, because it is not written to a terminal.
     defaults = {"NYL_SOURCE_COMMIT": context.revision, "PYTHONUNBUFFERED": "1"}
     variables = {**defaults, **context.variables, **files.variables(unit.environment, unit.name)}
     cwd = _working_directory(unit, context)
@@ -286,7 +286,7 @@ def fingerprint(
 
     def hash_and_discard(chunk: bytes) -> bytes:
         digest.update(chunk)
-        return b""
+        return b""  # the part of the chunk to keep in memory
 
     with capturing_script(context, hash_and_discard):
         result, _ = run_step(argv, unit, context, capture_stdout=True)
@@ -348,6 +348,7 @@ def _fingerprint_problem(result: ToolResult, limit: timedelta) -> str | None:
 
 
 def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
+    """Remove the GIT_* variables that nyl also hides from Git, such as the GIT_DIR that Git sets for a hook."""
     from nyl.git.process import git_environment
 
     kept = git_environment(environ)
@@ -355,7 +356,7 @@ def _without_hook_variables(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def _start_problem(program: str, result: ToolResult) -> OSError | None:
-    """Return the error for a project program that did not start, failed or printed too much."""
+    """Return the error that `ProjectPrograms` raises for a result, or None if the program succeeded."""
     if result.timed_out:
         return TimeoutError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT), program)
     if result.cancelled:

@@ -6,9 +6,12 @@ For example, a driver must not report success if the second tool that its `execu
         trace = trial.with_mishap(lambda context: driver.execute(unit, context), ToolFault.KILLED, at=2)
     assert not isinstance(trace.answer, Succeeded)
 
-A tool is a program that the driver starts with `context.run`, and a "mishap" is a `ToolFault` injected into that call.
-`trial_steps` lists the operations to test. `Trial.run` runs an operation without a fault, and reports if the driver
-starts a process or prints without using its context.
+An *operation* is a method of the driver, such as `execute`, and a *tool* is a program that it starts with
+`context.run`. `trial_steps` lists a driver's operations, and a `Trial` runs one of them in three ways:
+
+    run           normally, and reports if the driver starts a process or prints without using its context
+    cancelled     in a run that is already cancelled
+    with_mishap   with a `ToolFault`, the `mishap`, injected into one tool call
 """
 
 import contextlib
@@ -76,6 +79,7 @@ class TrialContext(UnitContext):
     """A context that records tool calls and injects a fault into one of them."""
 
     mishap: ToolFault | None = None
+    """The fault to inject, if any."""
     at: int = 0
     """The number of the tool call that gets the fault, starting at 1."""
     started: list[tuple[str, ...]] = field(default_factory=list)
@@ -139,13 +143,13 @@ class FaultTrace(Struct, frozen=True):
 
 
 class TrialStep(Struct, frozen=True):
-    """A driver operation under test."""
+    """An operation under test, such as `verify`."""
 
     name: str
     ask: Callable[[TrialContext], object]
     """Calls the driver's method and returns its outcome."""
     claims: tuple[type, ...]
-    """The outcome types that assert a definite result, such as `Succeeded`. They are suspect after a fault."""
+    """The outcome types with which the operation claims to have finished, such as `Succeeded` for `execute`."""
     executed: bool = True
     """Whether the operation needs a unit that was already executed, as `verify` does."""
     has_effects: bool = False
@@ -200,7 +204,7 @@ class Trial(Struct, frozen=True):
     ) -> list[str]:
         """Run an operation in a run that is already cancelled. Report a problem unless it returns one of `outcomes`.
 
-        `during` is inserted into the problem's text after "when its run is cancelled".
+        With `during=" during plan"`, the problem says "when its run is cancelled during plan".
         """
         when = f"when its run is cancelled{during}"
 

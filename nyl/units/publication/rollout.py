@@ -160,10 +160,12 @@ class _Watch:
         self._applications = published_applications(published)
         self._catalog = next((str(each) for each in self._applications if each.is_catalog), "")
 
+        # For comparing the commits that Argo CD reports with the published one:
         self._is_fetched: dict[str, bool] = {}
         self._is_same_directory: dict[tuple[str, str], bool] = {}
         """The results of `_has_published_directory`, by commit and directory."""
 
+        # For detecting a *stale* status, one that Argo CD has not refreshed for too long:
         self._first_status_time: dict[str, datetime | None] = {}
         self._refreshed_as_stale: set[str] = set()
         self._argocd_interval = timedelta()
@@ -171,6 +173,7 @@ class _Watch:
         self.possibly_idle: set[str] = set()
         """The Applications with an old status, if nyl can neither request a refresh nor read Argo CD's interval."""
 
+        # For `wait`:
         self._next_refresh: dict[tuple[str, bool], float] = {}
         """When a refresh is due again, by Application and by whether the catalog had synced at the last request."""
         self._is_application_set_synced = False
@@ -178,7 +181,10 @@ class _Watch:
         self._shown_causes: set[str] = set()
 
     def wait(self, until: float) -> Rollout:
-        """Poll until there is a result, a person must act, or the time is over. Raises QueryFailed and NylError."""
+        """Poll until the rollout and its Pods are healthy, it is BLOCKED or FAILED, or the time is over.
+
+        Raises QueryFailed or NylError if the cluster cannot be queried.
+        """
         context = self._kubectl.context
         application_set = self._application_set
         rollout = None
@@ -381,7 +387,10 @@ def _warn_of_findings(
     failed_from: State,
     ending: str = "",
 ) -> None:
-    """Word a finding as a failure if its state is `failed_from` or worse. `ending` says why the wait ended."""
+    """Warn "Argo CD could not complete ..." for a state of `failed_from` or worse, and "Cannot confirm ..." otherwise.
+
+    `ending` says why the wait ended.
+    """
     for finding in findings[:_MAX_WARNINGS]:
         obstacle = finding.obstacle
         problem = f"{ending}, and {obstacle.problem}" if ending else obstacle.problem

@@ -3,8 +3,9 @@
 A *deployment* is one way to apply a module: its directory, environment and arguments. Deployments with the same
 *pattern* become one unit. For example, `envs/dev/app` and `envs/prod/app` both have the pattern `envs/*/app`. A
 directory without an environment in its path is its own pattern. A *stage* is a well-known environment name, like `dev`.
+A *project* is an entry of `atlantis.yaml`. It arrives here as a deployment whose `project` field is set.
 
-Call `infer_deployments` first, and `with_environment_names` to match the result to the project's Environments.
+Call `infer_deployments` first, and `with_environment_names` to match the result to the existing Environments.
 `name_sources` and `prerequisites` then supply the units' names and dependencies.
 """
 
@@ -43,7 +44,10 @@ class Layout(Struct, frozen=True):
 
 
 _Hints = Mapping[str, Sequence[str]]
-"""By directory, the settings that may contain the environment's name, such as the backend key `prod/app.tfstate`."""
+"""By directory, the settings that may contain the environment's name, such as the backend key `prod/app.tfstate`.
+
+Every root module has an entry, except samples.
+"""
 
 
 def infer_deployments(layout: Layout) -> list[RootDeployment]:
@@ -51,6 +55,7 @@ def infer_deployments(layout: Layout) -> list[RootDeployment]:
     # Samples, such as the modules in `examples/`, do not count as evidence of environments.
     non_samples = [root.directory for root in layout.roots if SAMPLES.isdisjoint(root.directory.split("/"))]
     by_directory = environment_directories(non_samples)
+    # With all modules' names, `file_deployments` can tell that `vars/dns.tfvars` belongs only to the module `dns`.
     module_paths = (
         without_environment(by_directory[path].pattern) if path in by_directory else path for path in non_samples
     )
@@ -125,7 +130,7 @@ def _with_one_spelling(deployments: Sequence[RootDeployment], existing: Collecti
     for name in counts.keys() - set(existing):
         synonyms = [other for other in preferred if is_same_environment(name, other)]
         patterns = [each.pattern for each in deployments if each.environment in synonyms]
-        would_collide = len(set(patterns)) < len(patterns)
+        would_collide = len(set(patterns)) < len(patterns)  # as `envs/prod/app` and `envs/production/app` would
         if not would_collide:
             renamed[name] = synonyms[0]
     return [replace(each, environment=renamed.get(each.environment, each.environment)) for each in deployments]
@@ -159,7 +164,7 @@ def _atlantis_deployments(
     projects: Sequence[RootDeployment],
     files: Sequence[ArgumentFile],
 ) -> list[RootDeployment]:
-    """Assign an environment to each of a module's Atlantis projects."""
+    """Give each of a module's Atlantis projects its most reliable environment, and add questions about doubts."""
     passed = {path for project in projects for path in (*project.var_files, *project.backend_files)}
     not_passed = [file for file in files if file.module == root.directory and file.path not in passed]
     unused = [file.path for file in not_passed if file.path.endswith(VARIABLE_SUFFIXES) or is_backend_file(root, file)]
@@ -181,7 +186,14 @@ def _atlantis_deployments(
 def _project_environments(
     deployment: RootDeployment, from_path: EnvironmentDirectory | None, *, is_only_project: bool
 ) -> Iterator[str]:
-    """Yield the environments that an Atlantis project's path and settings suggest, the most reliable one first."""
+    """Yield the environments that an Atlantis project's path and settings suggest, the most reliable one first.
+
+    1. The directory, such as `envs/prod/app`, if the module has no other project.
+    2. The stages in the workspace and in the paths of argument files, such as `prod.tfvars`.
+    3. The directory. If it has no environment and step 2 found none, the first stage in the project's name, backend
+       settings or variables.
+    4. Without an environment in the directory, the workspace or project name, if the module has several projects.
+    """
     settings = deployment.settings
     workspace = settings.get("workspace", "default")
     name = deployment.project.name if deployment.project else ""
