@@ -1,4 +1,4 @@
-"""Remove the warnings that only repeat a unit's row, and merge the warnings about removed units.
+"""Remove the warnings that only repeat a unit's row in a report's table, and merge the warnings about removed units.
 
 Suppose that a commit removes three units. The engine warns about each, and suggests a reconcile that allows its
 teardown. `quieted` leaves one warning, with one command for all three:
@@ -84,8 +84,9 @@ def _with_merged_removals(
 ) -> Iterator[Diagnostic]:
     """Merge the warnings about removed units whose fix is a reconcile, at the position of the first one.
 
-    Each other diagnostic is yielded once.
+    Yield the other diagnostics without duplicates, and with their messages reworded for people.
     """
+    # The warnings to merge share the key "removals". Any other diagnostic is its own key, which groups its duplicates.
     groups: dict[Diagnostic | str, list[Diagnostic]] = {}
     for diagnostic in diagnostics:
         is_removal = LEFT_OWNERSHIP_SET in parts_of(diagnostic.message) and any(_suggested_reconciles(diagnostic))
@@ -101,8 +102,8 @@ def _with_merged_removals(
 
 
 def _with_message_for_people(diagnostic: Diagnostic, reason: str | None) -> Diagnostic:
-    """Replace "left the ownership set" in a message with the reason, such as "is disabled"."""
-    if diagnostic.code is Code.PLAN_UNITS_LEAVING:
+    """Replace "left the ownership set" in a message with the unit's `reason`, such as "is disabled"."""
+    if diagnostic.code is Code.PLAN_UNITS_LEAVING:  # This lists several units, so use its own wording for people.
         fix = map_parts(diagnostic.fix, lambda part: reworded(part) if isinstance(part, Phrase) else part)
         return replace(diagnostic, message=reworded(diagnostic.message), fix=fix)
     left = f"is {reason or 'no longer included'}"
@@ -111,6 +112,7 @@ def _with_message_for_people(diagnostic: Diagnostic, reason: str | None) -> Diag
 
 
 def _merged_warning(group: Sequence[Diagnostic], why_left: Mapping[str, str]) -> Diagnostic:
+    """Return one warning for several units. It has the strictest of their fixes, with a reconcile that covers all."""
     names = sorted(str(each.unit) for each in group)
     why = " or ".join(dict.fromkeys(why_left[name] for name in names))
     left = f"{len(names)} units of {group[0].environment} are {why}"

@@ -121,7 +121,7 @@ def inherited_locks(*paths: Path) -> tuple[int, ...]:
 
 @contextmanager
 def duplicated_locks() -> Iterator[tuple[int, ...]]:
-    """Provide copies of all lock descriptors. A copy stays open even if another thread calls `drop_folder`."""
+    """Provide copies of all lock descriptors for a watchdog. They stay open if another thread calls `drop_folder`."""
     with ExitStack() as stack:
         copies = []
         with _descriptors_mutex:
@@ -133,6 +133,7 @@ def duplicated_locks() -> Iterator[tuple[int, ...]]:
 
 def sweep(place: Path) -> None:
     """Remove this user's temporary directories in the directory `place`, except those that are still locked."""
+    # The ID in a name may be longer than the six digits of `_machine_id`, provided that it starts with them.
     pattern = re.compile(rf"nyl-[a-z]+-{_machine_id()}[0-9a-f]*-[a-z0-9_]+")
     with suppress(OSError), os.scandir(place) as entries:
         for entry in entries:

@@ -68,9 +68,12 @@ class CheckoutSlot:
         self._gateway = Gateway.from_environ(environ, objects_from.gateway.calls).without_user_config()
         self._lock = threading.Lock()
         self._target: _Target | None = None
-        """What is checked out. Setting it to None makes the next reset delete everything and start over."""
+        """What is checked out, or None if the slot is new, closed or invalidated."""
         self._finished_ns = 0
-        """When the checkout was completed. A file from this clock tick or later may change and keep its stamp."""
+        """When the checkout was completed.
+
+        Two writes in one clock tick can leave the same stamp, so a scan restores each file from this tick or later.
+        """
         self._root_mode = 0
         """The mode of a new directory, to which all directories are reset."""
         self._change_watch: Watch | None = None
@@ -90,8 +93,8 @@ class CheckoutSlot:
     ) -> Path:
         """Restore a pristine checkout of `commit`, limited to `paths` if given, and return its directory.
 
-        `clones` lists the top-level repository, then the submodules to check out. Without `paths`, each gets a `.git`
-        directory. `filtered` has the contents of the filtered files, by path.
+        `clones` describes the repositories that the unit sees: the top-level one, then the submodules to check out.
+        Without `paths`, each gets a `.git` directory. `filtered` has the contents of the filtered files, by path.
 
         An unchanged checkout starts no process. Raises NYL-SOURCE-MISSING for a missing commit or path, or
         NYL-GIT-FAILED if the directory cannot be cleaned or written.
@@ -150,7 +153,7 @@ class CheckoutSlot:
         self._target = None
 
     def _set_clones(self, clones: tuple[Clone, ...]) -> None:
-        """Start over if the repositories have changed. A single repository can switch to another commit instead."""
+        """Invalidate the slot if the repositories have changed. A single one can switch to another commit instead."""
         is_single_repository = len(clones) == len(self._clones) == 1
         if clones != self._clones and not is_single_repository:
             self._invalidate()
@@ -169,6 +172,7 @@ class CheckoutSlot:
             self._write_target(target)
 
     def _write_target(self, target: _Target) -> None:
+        """Have Git write the target's files, and then add the filtered contents."""
         self._end_watches()
         self._run_git_checkout(target)
         self._target = target
@@ -351,12 +355,12 @@ class CheckoutSlot:
                 file.write_bytes(content)
             self._filtered_stamps[path] = Stamp.of(file.lstat()).indexed
         self._flag_filtered("--assume-unchanged", available=True)
-        # A unit's `git reset --hard` must not restore the committed contents, which may be encrypted.
+        # A unit's Git cannot decrypt an unavailable file, so `git reset --hard` must skip it, not write ciphertext.
         self._flag_filtered("--skip-worktree", available=False)
 
     def _flag_filtered(self, option: str, *, available: bool) -> None:
         """Run `git update-index <option>` on either the available or the unavailable filtered files."""
-        if not self._clones:
+        if not self._clones:  # The unit gets no `.git` directory, so none of its commands would see the flag.
             return
         by_repository: dict[str, list[str]] = {}
         for path, content in self._filtered.items():
@@ -411,7 +415,7 @@ class CheckoutSlot:
         self._finished_ns = next_file_time(self._git_dir / "clock")
 
     def _schedule_new_dot_git_directories(self) -> None:
-        """Make the end of this reset write the `.git` directories again, with a copy of the current index."""
+        """Make `_restore_dot_git_directories` write each `.git` directory again, with a copy of the current index."""
         self._dot_git_directories = {}
         if self._target is None or self._target.paths is not None:
             return

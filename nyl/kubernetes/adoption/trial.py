@@ -85,8 +85,9 @@ class TrialRendering(Struct, frozen=True, dict=True):
     def assumed_url(self) -> str | None:
         """Guess the URL under which the Applications know this repository, as when it is a fork or copy.
 
-        The guess is the most common source URL whose files exist here. The result is None if there is no such URL, or
-        if a source has the URL of the project's remote, so that no guess is needed.
+        The guess is the most common source URL whose files exist here. Unless the project's remote is missing or local,
+        the URL must also end in the same name, as `acme/infra` and `me/infra` do. The result is None if there is no
+        such URL, or if a source has the URL of the project's remote, so that no guess is needed.
         """
         sources = [source for item in self.applications for source in item.sources if not source.chart]
         remote = _comparable(self.remote_url or "")

@@ -1,4 +1,4 @@
-"""Decide which Namespaces nyl generates for a target (one cluster's groups of Releases), and who owns each.
+"""Decide which Namespaces nyl generates for a target (one cluster's ApplicationGroups of Releases), and who owns each.
 
 Suppose that the Releases `api` and `worker` both deploy to `shop`. Only one Argo CD Application may contain that
 Namespace, so their groups declare its owner in `spec.sharedNamespaces`: a Release, a `Dedicated` Application, or
@@ -74,7 +74,8 @@ def managed_namespaces(
 ) -> tuple[ManagedNamespace, ...]:
     """Return the Namespaces to generate for a target's enabled groups, sorted by name.
 
-    `target` only affects the fix that an error suggests. Pass the target's name if the project has previews.
+    If the project has previews, pass the target's name as `target`. An error's fix then writes the namespace `shop-dev`
+    as `shop-{{ target.metadata.name }}`, which also matches in previews. The result does not depend on `target`.
 
     Raises NYL-NAMESPACE-OWNER if a shared namespace has no owner, if groups disagree on the owner, if the owner does
     not use the namespace, or if a Release defines a Namespace that it does not own.
@@ -189,11 +190,7 @@ class _Ownership(Struct, frozen=True):
 
     @property
     def _suggested_key(self) -> str:
-        """The key to suggest for `sharedNamespaces`.
-
-        On the target `dev`, the namespace `shop-dev` gives `'shop-{{ target.metadata.name }}'`. The literal name would
-        not match in previews, whose copies of the target have other names.
-        """
+        """The key to suggest for `sharedNamespaces`. It is a template, because a preview's target has another name."""
         if self.target is None or not self.name.endswith(f"-{self.target}"):
             return self.name
         return f"'{self.name.removesuffix(self.target)}{{{{ target.metadata.name }}}}'"

@@ -23,8 +23,8 @@ _MAX_FILES = 20_000
 class TreeReader:
     """Reads a repository's files and records each read, so that a cached render can be checked for changes.
 
-    Symlinks are resolved only for paths that are not found directly. That saves lookups: if the repository is vendored,
-    each path that is looked up must be in the vendored copy.
+    Symlinks are resolved only for paths that are not found directly. Resolving `a/b/c` also looks up `a` and `a/b`,
+    and a vendored copy of the repository must contain every path that is looked up.
 
     Methods raise NYL-PATH-REFUSED for submodules and for symlinks that leave the repository.
     """
@@ -35,7 +35,7 @@ class TreeReader:
     folders: set[str] = field(default_factory=set)
     """The directories that were listed, including missing ones."""
     links: dict[str, str] = field(default_factory=dict)
-    """The target of each symlink that was followed, and '' for each path that was looked up and has no entry."""
+    """The target of each symlink that was followed. A path without an entry has '', to detect a later symlink there."""
 
     def listing(self, folder: str) -> dict[str, TreeEntry]:
         """Return the entries under a directory, without following symlinks."""

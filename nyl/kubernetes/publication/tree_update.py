@@ -3,6 +3,8 @@
 The tree's index, `_nyl/index.json`, lists the files that nyl owns and the source files that they were rendered from.
 For example, after the Release `web` is deleted, the update removes the files of `web` that the index lists.
 
+If `web` has delete hooks, its files stay so that Argo CD can run them. The index then lists them as *kept*, not owned.
+
 Call `tree_update` to plan, and `TreeUpdate.check` before writing. The check also protects against accidental removals:
 if `web` only seems deleted because its `apiVersion` has a typo, the update is rejected.
 """
@@ -44,7 +46,7 @@ class TreeUpdate(Struct, frozen=True):
     unreadable: tuple[NylError, ...] = ()
     """Errors for missing source directories, or for removals that an unreadable declaration may have caused."""
     kept: tuple[str, ...] = ()
-    """The files of Applications that this update removes. They stay so that Argo CD can run their delete hooks."""
+    """The files that this update turns from owned into kept."""
     losses: tuple[NylError, ...] = ()
     """Errors for changes that would delete or take over objects that this target or another one still deploys."""
 
@@ -85,10 +87,9 @@ def tree_update(
     new = TreeFiles.rendered(tree)
     old = TreeFiles(owned.keys(), read, found.publication.prefix if found else "")
 
-    # A removed Application with delete hooks leaves its files behind. The index then lists them as kept, not as owned.
     newly_kept = outliving_files(old, new)
     already_kept = _remaining_kept_files(found, present)
-    # If an Application syncs their directory again, it must not deploy them. Owning them lets the update remove them.
+    # If an Application syncs a kept file's directory again, it must not deploy that file. Own it to remove it.
     owned_again = {path: present.digests[path] for path in already_kept if new.owner(path)}
     changes = tree_changes(_desired_files(tree, newly_kept), {**owned, **owned_again}, present)
     still_kept = {path: already_kept[path] for path in already_kept.keys() - owned_again}
@@ -159,14 +160,14 @@ def _unconfirmed_deletions(old_index: Index, old: TreeFiles, new: TreeFiles) -> 
 
 
 def _desired_files(tree: RenderedTree, newly_kept: set[str]) -> DesiredFiles:
-    """Describe the desired files. State files are not manifests: they contain values for the inputs of Releases."""
+    """Return the rendered files, and the exceptions for kept files and state files (values for Releases' inputs)."""
     digests = {path: facts.sha256 for path, facts in tree.files.items()}
     non_manifests = frozenset(path for path, facts in tree.files.items() if facts.identity is None)
     return DesiredFiles(
         digests,
-        adopted=non_manifests,  # may overwrite files that nyl does not own
-        read_state=tree.read_state | newly_kept,  # stay, but are no longer owned
-        suspended=tree.suspended_state,  # stay, and remain owned
+        adopted=non_manifests,  # These may overwrite files that nyl does not own.
+        read_state=tree.read_state | newly_kept,  # These are not removed, but are no longer owned.
+        suspended=tree.suspended_state,  # These are not removed, and remain owned.
     )
 
 
@@ -189,7 +190,10 @@ def _new_index(tree: RenderedTree, changes: TreeChanges, owner: IndexOwner | Non
 
 
 def _unreadable_removals(tree: RenderedTree, index: Index, removed: Collection[str]) -> Iterator[NylError]:
-    """Yield an error for each unreadable declaration that may be the source of manifests about to be removed."""
+    """Yield an error for each unreadable declaration that may be the source of manifests about to be removed.
+
+    A source file is *dropped* if the old tree was rendered from it, and the new one is not.
+    """
     if not removed:
         return
     old_sources = _source_files(index.inputs)

@@ -7,7 +7,10 @@
 A tree can also have state files, which contain values for the inputs of Releases.
 
 `TreeAssembly.tree` is the entry point. It generates the Namespaces and the catalog, raises errors for conflicts between
-Releases, and warns about manifests that would not reach the cluster. The files of Releases are read only on demand.
+Releases, and warns about manifests that would not reach the cluster. It needs only each file's `FileFacts`: its hashes,
+the object in it, and its source line. `CompiledContents` reads the contents on demand.
+
+A kind has an *unknown scope* if it is neither built in nor defined by a CRD, so that it may or may not be namespaced.
 """
 
 import hashlib
@@ -86,7 +89,7 @@ class TreeAssembly(Struct, frozen=True):
     releases: Mapping[ReleaseAddress, RenderedRelease]
 
     def tree(self, contents: Collection[ReleaseBytes]) -> RenderedTree:
-        """Build the tree. Raises namespace, catalog, object, include and path conflicts together."""
+        """Build the tree. `contents` has a reader for each Release's files. Raises all conflicts together."""
         problems = Problems()
         generated = dict(self._generate_objects(problems))
         extra_files = self._extra_files(generated)
@@ -143,7 +146,7 @@ class TreeAssembly(Struct, frozen=True):
                 yield folder
 
     def _default_namespaces(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each object of an unknown kind, and the namespace that Argo CD would default it to."""
+        """Yield the path of each object of unknown scope, and the namespace that Argo CD would default it to."""
         for address, release in self.releases.items():
             unknown = _kinds_of_unknown_scope([release])
             if not unknown:
@@ -155,7 +158,6 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
-        # In a project with previews, an error's fix writes the namespace `shop-dev` of the target `dev` as a template.
         name_for_fixes = self.plan.target.name if has_previews else None
         try:
             managed = managed_namespaces(self.users(), self.plan.groups, name_for_fixes)
@@ -181,7 +183,11 @@ class TreeAssembly(Struct, frozen=True):
         return self.plan.folders[namespace.owner] if namespace.owner else dedicated_folder(namespace.name)
 
     def _source_digests(self, problems: Problems) -> dict[str, str]:
-        """Return the digests of the source files. Other repositories have `@git/` keys, and symlinks `@link/`."""
+        """Return the digest of each source file, for the tree's index.
+
+        The key is a local file's path, `@git/<url>@<commit>/<path>` in another repository, or `@link/<path>` for a
+        symlink.
+        """
         local_files = self.plan.sources()
         other_files: dict[str, str] = {}
         for address, release in self.releases.items():
@@ -311,7 +317,7 @@ def check_sources(sources: Iterable[str], problems: Problems) -> None:
 
 
 def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]:
-    """Yield one NYL-KIND-SCOPE-UNKNOWN warning per unknown kind that lacks a namespace or may be a typo."""
+    """Yield one NYL-KIND-SCOPE-UNKNOWN warning per kind of unknown scope that lacks a namespace or may be a typo."""
     unknown = _kinds_of_unknown_scope(releases)
     if not unknown:
         return
@@ -334,7 +340,7 @@ def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]
 
 
 def _kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
-    """Return the kinds that are neither built in nor defined by a CRD, so that they may or may not be namespaced."""
+    # `open_kinds` has each kind that is not built in, with the scope from its CRD, or None if there is no CRD.
     return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
 
 
@@ -370,6 +376,7 @@ def _argocd_warnings(
             identity = files[path].identity
             if identity is None:
                 continue
+            # `permission_warnings` would treat an object of unknown scope without a namespace as cluster-scoped.
             has_known_scope = bool(identity.namespace) or (identity.group, identity.kind) not in unknown
             if has_known_scope:
                 yield identity
@@ -459,7 +466,7 @@ def _repository_url(plan: TargetPlan) -> str:
     origin_url = project_url(plan.session.repository)
     if origin_url is not None:
         return shared_url(origin_url)
-    checked_remote_name(plan.session.repository)
+    checked_remote_name(plan.session.repository)  # raises a more specific error if the remote is only ambiguous
     location = plan.target.target.location
     raise NylError(
         Code.REPOSITORY_UNKNOWN,

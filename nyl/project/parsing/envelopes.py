@@ -9,6 +9,8 @@
 Call `decode`, `split_documents` and `split_unit` in that order. As in YAML, a line that starts with `---` or `...` ends
 a document, even inside a template. A document is split at its unindented keys. A flow mapping, such as JSON, has no
 such keys, so the YAML parser locates its `spec`, and it must be valid YAML before rendering.
+
+`has_active_tags` and `without_commented_expressions` let callers ignore a `{{ ... }}` inside a YAML comment.
 """
 
 import re
@@ -37,7 +39,7 @@ _FLOW_VALUE = r"""["']?%s["']?\s*:\s*["']?([^\s"',}]+)"""
 """With `kind` for `%s`, captures `Command` in `{"kind": "Command"}`."""
 
 _WHOLE_BLOCK = r"\{%[-+]?\s*(raw|macro|call|filter|set(?=\s+\w+\s*[-|%]))\b.*?\{%[-+]?\s*end\1\b.*?%\}"
-"""Matches a whole block such as `{% macro %}...{% endmacro %}`.
+"""Matches a whole block such as `{% macro %}...{% endmacro %}` or `{% set a %}...{% endset %}`, but not `set a = 1`.
 
 Its text may be inserted anywhere, so a `#` in it need not start a YAML comment.
 """
@@ -213,6 +215,7 @@ def _column_zero_keys(text: str) -> Iterator[tuple[str, str, int]]:
 
 
 def _dedent_root(text: str) -> str:
+    """Unindent a document whose top-level keys are indented, so that `_column_zero_keys` finds them."""
     first = next((line for line in _lines(text) if line.strip() and not line.lstrip().startswith("#")), "")
     if not first.startswith(" ") or first.lstrip()[:1] in ("{", "-"):
         return text

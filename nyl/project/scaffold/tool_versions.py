@@ -7,7 +7,8 @@ The jobs install their tools with the *setup action*, `.github/actions/nyl-setup
     >=1.15.5 <1.16.0    the *default version*, for all other units
 
 The default version is preferably the one that a *version file* selects, such as `.terraform-version` or
-`.tool-versions`. Such a file has a release, such as `1.9.8`, or a *series*, such as `1.9`.
+`.tool-versions`. Such a file has a release, such as `1.9.8`, or a *series*, such as `1.9`. The example has no such
+file, so it falls back to the series in `TESTED_VERSIONS`.
 """
 
 import re
@@ -79,7 +80,7 @@ def choose_versions(
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
     default = _default_version(kind, [*candidates, *oldest_first[-1:]], default_range)
     others = [version for version in oldest_first if version != default]
-    # An empty range is false, so a module that accepts no release at all is not listed.
+    # `&` intersects ranges, and an empty range is false. A module that accepts no release at all is not listed.
     rejecting = {name for name, accepted in unit_ranges if accepted and not accepted & default_range}
     return ToolVersions([*others, default], sorted(rejecting))
 

@@ -8,6 +8,8 @@ If a commit corrects `down.sh`, the unit does not run again, but its teardown sh
 also edits `env/dev.json`, the new teardown could delete resources that `command` never deployed.
 `NamedFiles.changes_since` distinguishes these cases. `command_paths` examines only the command line of a single step.
 
+The steps are `command`, `verify` and `teardown`. In names such as `step_lines`, "step" means only the last two.
+
 A step *names* a file if the path appears in its command line, or in a script that it names. That covers shell scripts,
 Makefiles, and local imports in Python, JavaScript, TypeScript and Ruby. It misses the files that Go, Ansible or another
 tool loads, and can miss a computed path. The user must then list the file in `spec.files`, or pass it as an argument.
@@ -45,7 +47,10 @@ _SCRIPT_SUFFIXES = (".sh", ".bash", ".zsh", ".mk", ".py", ".rb", ".pl", ".js", "
 _SHELL_SUFFIXES = ("", ".sh", ".bash", ".zsh")
 _COMMENT = re.compile(r"(^|\s)#.*")
 _COMPUTED_DIRECTORY = re.compile(r"""(\$\w+|[})"'])(?<![\s=(]["'])/""")
-"""Matches the last part of the directory in `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`, including the slash."""
+"""Matches the last part of the directory in `$HERE/lib.sh` or `"$(dirname "$0")"/lib.sh`, including the slash.
+
+The lookbehind skips an opening quote, as in `cat "/etc/hosts"`.
+"""
 _VARIABLE = re.compile(r"\$|\b[A-Z][A-Z0-9_]+\b")
 _PATH_WORD = re.compile(r"[\w./@+-]+")
 _MAIN_MODULE = re.compile(r"python[\d.]*\s+-m\s+([\w.]+)")
@@ -87,7 +92,11 @@ class NamedFiles(Struct, frozen=True, dict=True):
     project: str
     declared: Sequence[str] = ()
     follows_imports: bool = True
-    """Whether to follow packages and imports such as `require("./config")`. Python modules are always followed."""
+    """Whether to follow packages and imports such as `require("./config")`. Python modules are always followed.
+
+    It is off when nyl decides whether to run a preview's teardown, because a variable in an imported file may merely
+    tag a shared resource.
+    """
 
     @property
     def has_step_files(self) -> bool:
@@ -107,7 +116,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return self._variable_lines_in(self._deploy_paths)
 
     def changes_since(self, recorded: SourceTree) -> StepChanges:
-        """Compare the steps' files with those of the recorded commit."""
+        """Compare the steps' files with those in `recorded`, the unit's commit in nyl's state."""
         changed = self._changed_among(self._verify_and_teardown_paths, recorded)
         if not changed:
             return StepChanges()
@@ -121,18 +130,22 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return tuple(line for lines in lines_by_file.values() for line in lines)
 
     def _changed_files_both_may_read(self, recorded: SourceTree) -> set[str]:
-        """Return the changed files that `teardown` may read and that match a directory or glob in `command`."""
+        """Return the changed files that `teardown` may read and that match a directory or glob in `command`.
+
+        For example, if both use `env/$NAME.json`, neither names `env/dev.json`, but it matches a pattern in each.
+        """
         if "teardown" not in self.spec:
             return set()
         teardown, _ = teardown_step(self.spec)
         step_scripts = set(filter(self._is_script, self._tracked_files(self._verify_and_teardown_paths)))
         changed = self.tree.remember(("changed-since", recorded), lambda tree: _changed_files(recorded, tree))
-        # The teardown reads the files that match its globs, and the files that its scripts name.
+        # 1. The teardown may read the files that its scripts name, and those that match its patterns.
         on_command_line = self._named_in_command_line(teardown)
         teardown_paths = self._follow_scripts(on_command_line)
         named_by_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(on_command_line))
         matched_by_teardown = self._matched_by_step(changed - step_scripts, teardown, teardown_paths, step_scripts)
         read_by_teardown = matched_by_teardown | (changed & named_by_scripts)
+        # 2. Keep those that also match a pattern of `command`.
         command = arguments(self.spec["command"])
         return self._matched_by_step(read_by_teardown, command, self._deploy_paths, step_scripts)
 
@@ -174,6 +187,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
 
     @cached_property
     def _deploy_paths(self) -> set[str]:
+        """The paths that `command` uses: those in its command line, `values`, `env`, `spec.files` and their scripts."""
         named = self._named_in_command_line(arguments(self.spec["command"]))
         return self._follow_scripts([*named, *self._candidate_paths(_words(self._values_and_env)), *self.declared])
 

@@ -10,6 +10,8 @@ A unit with `tags: [1.0-dev]` in the environment `dev` gives its image four kind
 
 `publish_image` looks up the unit's earlier images, reuses one of them or builds, and then sets the digest tags, the key
 tags and the spec tags, in that order. `verify_image` checks later that the image still exists.
+
+An `ImageManifest` stands for an image in the registry. For several platforms, it is an *index* of their images.
 """
 
 import platform
@@ -297,14 +299,14 @@ def _build(
 def _is_rebuild_forced(receipt: ReceiptFacts, own_key_tag: str, *, is_intact: bool) -> bool:
     """Return whether an operator requested a new build with `--reapply`.
 
-    `tag` is the key tag, and `has_image` is whether the receipt's image is intact. nyl sets `receipt.drifted` both for
-    `--reapply` and for the repair of drift, which for this kind of unit is a deleted image.
+    nyl sets `receipt.drifted` both for `--reapply` and to repair drift, which here is a deleted image. `is_intact`
+    tells them apart: if the registry still has the receipt's image, there is nothing to repair.
     """
     if not _receipt_digests(receipt):
-        return receipt.drifted  # there is no image to repair
+        return receipt.drifted  # The receipt has no image, so this cannot be a repair.
     if not is_intact:
-        return False  # a repair may reuse an image
-    # The retry of a failed --reapply does not set `drifted`. Recognize it by the key tag in the receipt.
+        return False  # A repair may reuse another stored image.
+    # The retry of a failed --reapply does not set `drifted`. The receipt then already has this key tag.
     return receipt.drifted or own_key_tag in receipt.artifacts[ARTIFACT].get("tags", ())
 
 
@@ -363,9 +365,9 @@ def _set_key_tags(
 ) -> None:
     """Point the key tag and the shared key tag at the image. A first build already got its key tag from the push."""
     own_tag = key_tag(context.execution_key)
-    if stored.by_key_tag and stored.by_key_tag != manifest:
+    if stored.by_key_tag and stored.by_key_tag != manifest:  # another image replaces the unit's earlier one
         _move_key_tag(own_tag, manifest, registry, context)
-    elif is_reused and not stored.by_key_tag:
+    elif is_reused and not stored.by_key_tag:  # the image was found by the shared key tag
         _create_nyl_tag(own_tag, manifest, registry)
     shared_tag = shared_key_tag(unit, context)
     if shared_tag is None or stored.by_shared_key_tag == manifest:

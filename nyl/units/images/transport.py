@@ -108,8 +108,8 @@ class Transport:
         # A failed TLS handshake is the normal response of an insecure registry, so it is not retried.
         # urllib3 counts TLS errors as `other`.
         retries = _RECONNECTS.new(other=0) if self._is_insecure else _RECONNECTS
-        # As in the builders, certificates in `certs.d` are trusted in addition to the system's authorities.
-        # With SSL_CERT_FILE, only the bundle from `_write_bundle` is trusted.
+        # The bundle in `verify` has certifi's authorities, those in `certs.d`, and SSL_CERT_FILE (see `_write_bundle`).
+        # As in the builders, the system's authorities are trusted too, unless SSL_CERT_FILE is set.
         adapter = SystemTrustAdapter(retries, always_trusts_system=not variables.get("SSL_CERT_FILE"))
         for scheme in ("http://", "https://"):
             self._session.mount(scheme, adapter)
@@ -130,7 +130,7 @@ class Transport:
         return self._send(method, url, auth=auth, **options)
 
     def follow(self, response: "Response") -> "Response":
-        """Follow a redirect without sending credentials. Raises RegistryError."""
+        """GET a response's `Location` without credentials. `request` follows redirects itself. Raises RegistryError."""
         return self._send("GET", self._location(response), auth=_Anonymous())
 
     def body(self, response: "Response") -> bytes:

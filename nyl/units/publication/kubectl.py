@@ -63,7 +63,7 @@ class _Scope(IntEnum):
 
 
 class ClusterClient:
-    """Runs kubectl with the kubeconfig context `cluster`. If that is None, every query fails."""
+    """Runs kubectl in a unit's execution `context`. `cluster` is the kubeconfig context; if None, every query fails."""
 
     def __init__(self, context: ExecutionContext, cluster: str | None) -> None:
         self.context = context
@@ -179,7 +179,7 @@ class ClusterClient:
         except QueryTooWide:
             if scope is _Scope.APPLICATION:
                 raise
-            self._scope = _Scope(scope + 1)
+            self._scope = _Scope(scope + 1)  # the next narrower scope, also for later reads
             show_progress(self.context, f"Reading each {self._scope.name.capitalize()} separately instead")
             return self._read_applications(names)
         return _parse_applications(outputs)
