@@ -112,7 +112,7 @@ def _open_project(directory: Path) -> "Workspace":
 
 def _units_text(report: "Report") -> str:
     """Summarize the generated units. If no file was written, also show the units' YAML."""
-    from nyl.core.manual import MAKEFILES
+    from nyl.core.manual import MAKEFILES  # a link to a section of the manual
     from nyl.core.text import counted
 
     details = report.details

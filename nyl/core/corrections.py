@@ -66,6 +66,7 @@ class Corrector:
             corrected = self._example(schema)
         if isinstance(key, str):
             fix = f"write {self._field_text(key, corrected, schema)}"
+            # With `approval: false`, the user can omit the field instead of choosing a value such as `manual`.
             return f"remove the field, or {fix}" if value is False else fix
         return f"write the {'document' if key is None else 'item'} as `{_yaml_line(corrected)}`"
 

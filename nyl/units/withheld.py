@@ -13,8 +13,8 @@ The checks run in this order:
 2. For every unit kind, `withheld_targets` finds the variables that select a cluster or account.
 3. If the unit fails, `withheld_in_output` finds any other variable that the tool's output mentions.
 
-Each finding is a `Withheld`, to which `Choices` adds advice. `database_warnings` is a separate check for a whole
-environment. Messages never contain a variable's value.
+Each finding is a `Withheld`, and `Choices` adds the fixes that the user can choose from. `database_warnings` is a
+separate check for a whole environment. Messages never contain a variable's value.
 """
 
 import re
@@ -61,7 +61,7 @@ _CREDENTIALS = (
     *("GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_IMPERSONATE_SERVICE_ACCOUNT"),
 )
 _SHAREABLE = frozenset(name for names in _TARGETS.values() for name in names if name not in _CREDENTIALS)
-"""The variables that a warning may suggest passing to every unit."""
+"""The variables that a warning may suggest passing to every unit: those that select a target, except credentials."""
 _KUBECONFIGS = frozenset({"KUBECONFIG", "KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS"})
 PARTIAL = ("target", "target-file", "exclude", "exclude-file", "refresh-only", "invoke")
 """The Terraform options with which a plan leaves out part of the configuration."""

@@ -37,15 +37,18 @@ class WatchedRefs(Struct):
     fetched: dict[str, str | None] = {}
     """The latest tip of each fetched ref, or None if the remote does not have the ref."""
     fetched_with: dict[str, frozenset[str]] = {}
-    """For each ref, the commits that were read in the same fetch, and the `states` that were read before it.
+    """For each ref, the commits that its tip is as recent as: those of the same fetch, and the earlier `states`.
 
-    A tip that was fetched before nyl's state may be older than the commit that the state records as deployed. A caller
-    therefore fetches the ref again unless the state's commit is in this set.
+    Suppose that `main` is fetched first, and nyl's state later. The state may record a deployed commit that is newer
+    than the fetched tip. The state's commit is then not in the set of `main`, so the caller fetches `main` again.
     """
     listings: dict[tuple[str, ...], dict[str, str]] = {}
     """The results of `WatchingRemote.list_once`, by patterns."""
     confirms_sources: bool = False
-    """Set by `nyl reconcile`, which checks its source commits again after reading the state, before it runs a unit."""
+    """Whether the command checks its source commits again after reading the state. Only `nyl reconcile` does.
+
+    It enables `include_recent_history`, and lets a shallow clone guess the name of the default branch.
+    """
     depth: int = 1
     """The number of commits per ref that the next shallow fetch reads."""
     states: set[str] = field(default_factory=set)
@@ -151,7 +154,8 @@ class WatchingRemote(Remote):
 
     def _refs_to_add(self, tips: Sequence[str], complete: Sequence[str]) -> list[str]:
         unrequested = self._watched.wanted.difference(tips, complete)
-        # Every read of nyl's state fetches all watched refs again, so that they can be compared with that state.
+        # A read of nyl's state (`complete`) fetches all watched refs again, so that they can be compared with that
+        # state. The first fetch of a ref in `tips` also includes all of them.
         if complete or self._has_unfetched(tips):
             return sorted(unrequested)
         # The caller only updates refs that it has fetched before, so add only the watched refs that are still missing.

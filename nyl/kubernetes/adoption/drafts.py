@@ -57,7 +57,7 @@ class Draft:
 
     application: Application
     directory: str
-    """The directory of the Release's group."""
+    """The directory of the ApplicationGroup, which has the settings that the Releases in that directory share."""
     documents: list[dict[str, Any]] = field(default_factory=list)
     includes: list[str] = field(default_factory=list)
     """The globs of plain manifests, for `spec.includeRaw`."""
@@ -83,7 +83,7 @@ class Draft:
         return not any(review.disables for review in self.reviews)
 
     def free_path(self, name: str) -> str:
-        """Return an unused path in the group's directory: `api/values.yaml`, then `api/1/values.yaml`, and so on."""
+        """Return an unused path in `directory`: `api/values.yaml`, then `api/1/values.yaml`, and so on."""
         folder = f"{self.directory}/{self.name}"
         path = posixpath.join(folder, name)
         number = 0
@@ -93,7 +93,7 @@ class Draft:
         return path
 
     def add_file(self, name: str, content: bytes) -> str:
-        """Add a supporting file, and return its path with a leading slash."""
+        """Add a supporting file, and return its path. The leading slash makes it relative to the repository root."""
         path = self.free_path(name)
         self.files[path] = content
         return f"/{path}"

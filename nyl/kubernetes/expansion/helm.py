@@ -1,12 +1,12 @@
 """Run Helm and Kustomize, and parse manifests from their output or from remote files.
 
-To render a chart, pass `["template", …]` to `Helm.offline`, which isolates Helm from the user's configuration and the
-network. Then parse the output with `helm_manifests`. Despite their names, `HelmAnswer`, `helm_identity` and
-`helm_manifests` also serve Kustomize.
+For example, a HelmChart document named `web` is rendered in two steps:
 
-The parsing functions take a `template`, which is not a Helm template. It is the document that requested the objects,
-such as a HelmChart, and each object inherits its location and provenance. `title`, such as `HelmChart web`, is that
-document's name in messages.
+    answer = helm.offline(["template", …])  # isolated from the user's configuration and the network
+    objects = helm_manifests(answer.stdout, template=document, title="HelmChart web")
+
+`template` is the document that requested the objects, and each object inherits its location and provenance. `title` is
+its name in messages. Kustomize takes the same steps, with its own subclass of `Program`.
 """
 
 import hashlib
@@ -49,7 +49,7 @@ _versions_lock = threading.Lock()
 
 
 class HelmAnswer(Struct, frozen=True):
-    """A program's output and error message. `failure` is '' on success."""
+    """The output and error message of Helm or Kustomize. `failure` is '' on success."""
 
     stdout: bytes
     failure: str
@@ -67,9 +67,9 @@ class Program:
     purpose: str
     """Completes "which is required to …" in the error for a missing program."""
     versions: str
-    """Completes "install …" in the same error."""
+    """The supported versions, which that error tells the user to install."""
     unavailable: Code
-    """That error's code."""
+    """The code of that error."""
 
     def __init__(
         self,
@@ -160,9 +160,10 @@ def helm_identity(
     known: dict[str, str] | None = None,
     cancellation: CancellationToken | None = None,
 ) -> str:
-    """Return the output of a program's `version` command, or '' if it is not on PATH. `known` caches the results.
+    """Return the output of `helm version` or `kustomize version`, or '' if the program is not on PATH.
 
-    A hash of the executable would not do: it differs between machines, and a wrapper script survives an upgrade.
+    `known` caches the results. A program that reports no version is identified by its file's path, size and time. That
+    is only a fallback, because the file differs between machines, and a wrapper script survives an upgrade.
     """
     known = {} if known is None else known
     with _versions_lock:
@@ -216,7 +217,7 @@ def _query_version(environ: Mapping[str, str], name: str, cancellation: Cancella
         return ""
     with suppress(NylError, OSError), tempfile.TemporaryDirectory(prefix="nyl-version-") as scratch:
         program = Helm({**environ, "PATH": path}, Path(scratch), cancellation)
-        program.name = name  # The name is all that selects the executable, so this also runs Kustomize.
+        program.name = name  # `name` selects the executable, so this instance can also run `kustomize version`.
         answer = program.offline(["version"])
         version = answer.stdout.decode(errors="replace")
         if not answer.failure and version_number(version):

@@ -152,7 +152,7 @@ class _Kustomization:
             return entry, {path: self._files[path]}
         if self._collector.has_kustomization(path):
             return entry, self._collector.files_of(path)
-        # What remains is a file outside this directory, or a base behind a symlink.
+        # What remains is a file outside this directory, which is copied into it, or a base behind a symlink.
         entry = self._copy_outside_file(entry)
         path = local_path(entry, self._directory)
         is_copied_file = path in self._files

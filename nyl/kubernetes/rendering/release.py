@@ -1,11 +1,14 @@
 """Render Releases to files, one per Kubernetes object. `render_releases` takes each Release through three steps:
 
-1. `read_bundle` renders the templates in the Release's file and its includes, which together are its bundle.
+1. `read_bundle` renders the templates in the Release's own *entry file* and its includes, which form its *bundle*.
 2. `_expand_bundle` replaces documents such as a HelmChart with the objects that they generate.
 3. `_render_files` sets default namespaces with `Placement`, and serializes the objects with `ReleaseFiles`.
 
-Only step 2 runs in parallel. A kind's scope is whether it is namespaced or cluster-wide. The scopes of custom kinds
-come from CustomResourceDefinitions (CRDs), which may belong to another Release.
+Only step 2 runs in parallel. If the Release is unchanged since it was published, that step copies its published files
+instead, and step 3 is skipped. Either way, the result is a `FreshRelease`.
+
+A kind's *scope* is whether it is namespaced or cluster-wide. The scopes of custom kinds come from
+CustomResourceDefinitions (CRDs), which may belong to another Release.
 """
 
 import json
@@ -78,7 +81,7 @@ class Placement:
     scopes: Mapping[KindName, KindScope]
     """The scopes that the CRDs known so far declare."""
     open_kinds: dict[KindName, KindScope | None] = field(default_factory=dict)
-    """Collects the scope that was used for each custom kind, or None if it was unknown."""
+    """The scope used for each custom kind, or None if unknown. The Release is rendered again if a later CRD differs."""
     warnings: list[Diagnostic] = field(default_factory=list)
 
     def placed(self, manifest: Manifest) -> Manifest:
@@ -171,7 +174,9 @@ class ReleaseFiles:
     def __init__(self, placement: Placement, *, marks_large_objects: bool = False) -> None:
         self.files: dict[str, FileFacts] = {}
         self.bodies: list[bytes] = []
+        """The contents of `files`, in the same order."""
         self.scopes: dict[KindName, KindScope] = {}
+        """The scopes that this Release's CRDs declare."""
         self.warnings: list[Diagnostic] = []
         self._placement = placement
         self._marks_large_objects = marks_large_objects
@@ -187,7 +192,8 @@ class ReleaseFiles:
             raise SopsEncrypted(f"a value in {_describe(placed)}", placed.location)
         facts = file_facts(placed, content)
         assert facts.identity is not None
-        # `facts.identity` finds duplicates, and omits the namespace of a cluster-wide kind. `identity` names the file.
+        # `file_identity` names the file. Duplicates are found by `facts.identity`, which differs in that it omits the
+        # namespace of a cluster-wide kind.
         file_identity = placed.identity
         if file_identity.is_generated:
             # Several hooks can have the same `generateName`, so their files are numbered.
@@ -289,7 +295,8 @@ def _expand_bundle(
         job.project, job.destination or "default", job.kube_version, job.api_versions, job.cluster
     )
     if published is not None:
-        # Find the Release's source files and downloads without running a tool. `restore` checks whether they changed.
+        # List the Release's source files and downloads without running a tool. `restore` takes that list as a Release
+        # without files, and adds the published files if nothing has changed.
         dependencies = expander.expand(bundle.manifests, replace(context, only_inputs=True))
         release_without_files = _render_files(job, bundle, replace(dependencies, manifests=()), scopes={}).release
         if reused := published.restore(job, release_without_files):
@@ -307,7 +314,7 @@ def _collect_result(
     """Wait for a Release's expansion and yield its files. If it fails, add the error to `problems` instead."""
     try:
         expanded = expansion if isinstance(expansion, ExpandedRelease) else expansion.result()
-        # A FreshRelease was copied from the branch, so it already has its files.
+        # `_expand_bundle` returns a FreshRelease if it has copied the published files, which need no rendering.
         fresh = expanded if isinstance(expanded, FreshRelease) else _render_files(job, bundle, expanded, scopes)
     except NylError as error:
         problems.add(with_repository_url(error, job.source.origin))

@@ -6,8 +6,8 @@ If a unit's plans for `dev` and `prod` are nearly equal, `variants_text` shows t
     dev:  ~ size = 1 -> 2
     prod: ~ size = 4 -> 8
 
-The caller marks the plans with "differs" if `planned_values` is unequal between the environments, and likewise the
-changed inputs with `new_inputs`. `shortened` and `largest_fitting` reduce a text to a limit.
+To decide whether to label a unit with "differs", the caller compares two keys between environments: `planned_values`
+for its plan, and `new_inputs` for its changed inputs. `shortened` and `largest_fitting` reduce a text to a limit.
 """
 
 import re

@@ -44,7 +44,10 @@ class _Block(NamedTuple):
 
 
 def parse(format: Format, content: bytes) -> Sequence[Any]:
-    """Parse a file into `[type, labels, line, attributes, blocks]`. An invalid file has one block, `SYNTAX_ERROR`."""
+    """Parse a file into a root block, `[type, labels, line, attributes, blocks]`, whose type is "".
+
+    The root of an invalid file contains one block, `SYNTAX_ERROR`.
+    """
     text = content.decode("utf-8-sig", errors="replace")
     try:
         if format == "hcl":
@@ -55,6 +58,7 @@ def parse(format: Format, content: bytes) -> Sequence[Any]:
             return _Block("", (), 0, {name: ("literal", value) for name, value in json.loads(text).items()}, [])
         return next(_json_blocks("", (), 0, json.loads(text, object_pairs_hook=tuple), text))
     except (SyntaxError, ValueError, AttributeError, StopIteration, RecursionError) as error:
+        # JSON that is not an object, such as `[]`, raises AttributeError in `.items()` or StopIteration in `next`.
         return _Block("", (), 0, {}, [_Block(SYNTAX_ERROR, (), getattr(error, "lineno", 0), {}, [])])
 
 
