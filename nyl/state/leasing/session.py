@@ -48,7 +48,7 @@ _CHECKPOINT_TRIES = 5
 _TRANSITION_TRIES = 40
 """The number of attempts to push a transition to a ref that others keep moving. With pauses, about a minute."""
 
-_PushAttempt = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
+_TransitionAttempt = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
 """Makes one attempt to push a transition. Returns the run's refs as they are if it succeeded, and Git's response."""
 
 
@@ -124,7 +124,7 @@ class Session:
             self._save_locally(RunState.RUNNING)
             if self._request.given_up():  # CI kills a cancelled job within seconds; `cancel` pushes once more
                 raise outage.error
-        push = partial(self._push_delayed_batch, batch, began=self._access.clock.monotonic())
+        push_checkpoint = partial(self._checkpoint_or_save, batch, began=self._access.clock.monotonic())
 
         def save_new_results() -> None:
             if finished_during_outage := batch.later():
@@ -133,43 +133,43 @@ class Session:
 
         # Git hosts report some internal errors as rejections, so retry those too if results are at stake.
         # `idle` runs between the attempts.
-        outage.retry(push, rejections=bool(own_refs.pending), idle=save_new_results)
+        outage.retry(push_checkpoint, rejections=bool(own_refs.pending), idle=save_new_results)
         self._end_outage()
         return dict(own_refs.holds)
 
-    def _push_delayed_batch(self, batch: Batch, began: float) -> None:
+    def _checkpoint_or_save(self, batch: Batch, began: float) -> None:
         """Postpone the deadline by the length of an outage, so that the starting units get their full time."""
         delay = timedelta(seconds=self._access.clock.monotonic() - began if self._outage.error else 0)
         try:
-            self._push_batch(replace(batch, deadline=batch.deadline and batch.deadline + delay))
+            self._checkpoint_until_confirmed(replace(batch, deadline=batch.deadline and batch.deadline + delay))
         except (NylError, OSError):
-            self._save_results_once()
+            self._save_first_copy()
             raise
 
-    def _push_batch(self, batch: Batch) -> None:
+    def _checkpoint_until_confirmed(self, batch: Batch) -> None:
         """Push the pending results and the start records. Repeat the push if a hold or another writer came first."""
         own_refs = self._own_refs
-        refusals = 0
+        unexplained_failures = 0
         for _ in range(_CHECKPOINT_TRIES):
             starting = {unit: document for unit, document in batch.starting.items() if unit not in own_refs.holds}
             held = batch.starting.keys() - starting.keys()
             # An attempt whose response was lost may have recorded the start of a unit that is now held.
             withdrawn = batch.withdrawn | (held & own_refs.position.run.executing.keys())
-            position, result = own_refs.push_batch(replace(batch, starting=starting, withdrawn=withdrawn))
-            is_confirmed = own_refs.proves(result)
+            intended, response = own_refs.push_batch(replace(batch, starting=starting, withdrawn=withdrawn))
+            is_confirmed = own_refs.proves(response)
             if is_confirmed:
-                own_refs.adopt(position)
+                own_refs.adopt(intended)
                 return
-            if not result.answered:
-                self._save_results_once()
+            if not response.answered:
+                self._save_first_copy()
             tips = self._access.look()
             own_refs_moved = own_refs.catch_up(tips)  # also reads new holds; may raise NYL-LEASE-LOST
             # The push succeeded, although its response did not show that. `catch_up` has already updated the position.
-            if tips.lease == position.lease_commit:
+            if tips.lease == intended.lease_commit:
                 own_refs.adopt(own_refs.position)
                 return
-            refusals = 0 if own_refs_moved else refusals + 1
-            check_refusals(self._access, refusals, result)
+            unexplained_failures = 0 if own_refs_moved else unexplained_failures + 1
+            check_refusals(self._access, unexplained_failures, response)
         raise contended(self._access.refs, _CHECKPOINT_TRIES)
 
     def commit(
@@ -186,10 +186,10 @@ class Session:
         """
         self._own_refs.pending.update(results or {})
         transition_push = TransitionPush(
-            self._access, self._own_refs.committer, self._with_project(transition), self.snapshot, archive
+            self._access, self._own_refs.committer, self._with_project_location(transition), self.snapshot, archive
         )
         earlier_deletions = self._lease_release.consumed
-        self._lease_release.consumed = earlier_deletions | self._refs_to_delete(transition.consumes)
+        self._lease_release.consumed = earlier_deletions | self._dead_refs_to_delete(transition.consumes)
         try:
             return self._write_transition(transition_push, self._attempt_commit)
         except StateMoved:
@@ -218,10 +218,118 @@ class Session:
             self.release(transition.consumes)
             return Landed(desired=None, observed=None)
         transition_push = TransitionPush(self._access, self._own_refs.committer, transition, self.snapshot, archive)
-        self._lease_release.consumed = self._refs_to_delete(transition.consumes)
-        landed = self._write_transition(transition_push, self._attempt_conclude)
+        self._lease_release.consumed = self._dead_refs_to_delete(transition.consumes)
+        state_commits = self._write_transition(transition_push, self._attempt_conclude)
         self._lease_release.done = True
-        return landed
+        return state_commits
+
+    def _with_project_location(self, transition: Transition) -> Transition:
+        """Update the project's path and URL in state.yaml along with the source commit, to avoid a separate commit."""
+        record = transition.record or self.snapshot.record
+        if self._owner is None or transition.environment is None or self._owner.is_recorded(record):
+            return transition
+        return replace(transition, record=replace(record, project=self._owner.record()))
+
+    def _dead_refs_to_delete(self, consumption: Consumption) -> Consumed:
+        """Return the dead runs' refs that `consumption` selects, with their expected commits."""
+        # A dead run may have left only a signals ref. Keep that ref, unless this command imports dead runs and thus
+        # applies their holds.
+        grant = self._grant if self._request.imports else replace(self._grant, holds={})
+        return Consumed.of(grant, consumption)
+
+    def _write_transition(self, transition_push: TransitionPush, attempt: _TransitionAttempt) -> Landed:
+        """Push a transition with one of the `_attempt_` methods, retrying through outages and races."""
+        try:
+            state_commits = self._outage.retry(partial(self._attempt_until_confirmed, transition_push, attempt))
+        except NylError as error:
+            if error.diagnostic.code is Code.PUSH_REFUSED:
+                self.abandon()
+            raise
+        self._end_outage()
+        self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))
+        return state_commits
+
+    def _attempt_until_confirmed(self, transition_push: TransitionPush, attempt: _TransitionAttempt) -> Landed:
+        """Push the transition, and rebase it whenever another writer, such as another environment, moves its refs."""
+        tips = self._grant.tips
+        unexplained_failures = 0
+        for _ in attempts(self._access.clock.sleep, _TRANSITION_TRIES):
+            intended, response = attempt(transition_push, tips)
+            is_confirmed = self._own_refs.proves(response)
+            if is_confirmed:
+                return self._note_transition_pushed(transition_push, intended)
+            tips = self._outage.retry(self._access.look)  # never push again before the outcome is known
+            is_on_state_refs = transition_push.reached(tips)
+            if is_on_state_refs:
+                return self._note_transition_pushed(transition_push, intended)
+            own_refs_moved = self._own_refs.catch_up(tips)
+            state_refs_moved = self._rebase(transition_push, tips)
+            unexplained_failures = 0 if state_refs_moved or own_refs_moved else unexplained_failures + 1
+            check_refusals(self._access, unexplained_failures, response)
+        raise contended(self._access.refs, _TRANSITION_TRIES)
+
+    def _rebase(self, transition_push: TransitionPush, tips: RefTips) -> bool:
+        """Rebase the transition onto `tips`, and return whether a state ref had moved. Raises StateMoved."""
+        try:
+            return transition_push.follow(tips)
+        except StateMoved:
+            self.snapshot = self._read_snapshot(tips)
+            raise
+
+    def _read_snapshot(self, tips: RefTips) -> StateSnapshot:
+        """Read the current state, keeping the dead runs found when the lease was taken."""
+        return snapshot_of(self._access, replace(self._grant, position=self._own_refs.position), tips)
+
+    def _note_transition_pushed(self, transition_push: TransitionPush, new_position: Position) -> Landed:
+        """Update the session after the remote has accepted a transition."""
+        # `recorded` would mean that the push left something on the run ref for a later run to import.
+        self._own_refs.adopt(new_position, recorded=False)
+        self._lease_release.landed = True
+        self._lease_release.reported = dict(self._own_refs.holds)  # `cancel` keeps any later hold for the next run
+        self._access.seen.remember(transition_push.tips)
+        transition_push.remember()  # caches the written documents
+        return transition_push.landed
+
+    def _attempt_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        return self._attempt_with_lease(transition_push, self._lease_after_commit(), "results")
+
+    def _lease_after_commit(self) -> Lease:
+        """Return a lease that lists the imported refs, to prevent a second import if this run dies before `release`."""
+        imported = self._lease_release.consumed
+        runs_kept_for_recover = tuple(sorted(imported.retired))
+        signals_refs_read = {**imported.signals, **self._own_refs.received}
+        return replace(
+            successor(self.lease, LeaseState.LANDED),
+            taken_over=(),  # the transition records any `nyl lease break`
+            consumed=imported.runs,
+            retired=runs_kept_for_recover,
+            received=signals_refs_read,
+        )
+
+    def _attempt_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        return self._attempt_with_lease(transition_push, self.lease, "amendment")
+
+    def _attempt_with_lease(
+        self, transition_push: TransitionPush, lease: Lease, label: str
+    ) -> tuple[Position, PushResult]:
+        """Move the lease and the state refs in one atomic push, so that a run that has lost the lease cannot write."""
+        own_refs = self._own_refs
+        current = own_refs.position
+        (lease_commit,) = transition_push.write(own_refs.committer.lease(lease, (current.lease_commit,)))
+        intended = replace(current, lease=lease, lease_commit=lease_commit)
+        own_refs.attempt(intended)  # lets `catch_up` recognise this lease commit if the response is lost
+        lease_update = RefUpdate(self._access.refs.lease, lease_commit, current.lease_commit)
+        return intended, self._access.push([*transition_push.updates(), lease_update], label)
+
+    def _attempt_conclude(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        transition_push.write()
+        current = self._own_refs.position
+        refs = self._access.refs
+        own_deletions = [RefUpdate(refs.lease, None, current.lease_commit)]
+        if current.run_commit is not None:
+            own_deletions.append(RefUpdate(refs.run(current.run.run), None, current.run_commit))
+        updates = [*transition_push.updates(), *own_deletions, *self._lease_release.consumed.updates(tips)]
+        return current, self._access.push(updates, "conclusion")
 
     def release(self, consumes: Consumption | None = None) -> Released:
         """Delete the lease, this run's refs, and the refs of the dead runs that it has imported.
@@ -241,7 +349,7 @@ class Session:
         # the release restores the broken lease, and keeps the dead runs' refs.
         has_unrecorded_break = bool(self.lease.taken_over)
         if not wrote_transition and not has_unrecorded_break:
-            lease_release.consumed = self._refs_to_delete(consumes or Consumption())
+            lease_release.consumed = self._dead_refs_to_delete(consumes or Consumption())
         # `leave` deletes the lease and the run's refs. With a `handover`, it also takes the next environment's lease.
         push_release = partial(lease_release.leave, self._request.handover)
         try:
@@ -300,12 +408,14 @@ class Session:
             return
 
     def _save_locally(self, state: RunState) -> None:
-        copies = self._request.saved_runs
-        if copies is not None:
-            saved = SavedRun(self._own_refs.contents(state), self.snapshot.record.initialized_at, self._access.is_local)
-            self.saved = copies.save(saved, self._own_refs.committer, self.saved)
+        saved_runs = self._request.saved_runs
+        if saved_runs is not None:
+            run_contents = SavedRun(
+                self._own_refs.contents(state), self.snapshot.record.initialized_at, self._access.is_local
+            )
+            self.saved = saved_runs.save(run_contents, self._own_refs.committer, self.saved)
 
-    def _save_results_once(self) -> None:
+    def _save_first_copy(self) -> None:
         """Save new results before the first retry, in case the process is killed."""
         if self.saved is None and self._own_refs.pending:
             self._save_locally(RunState.RUNNING)
@@ -317,114 +427,6 @@ class Session:
         self.saved = None
         if saved is not None and self._request.saved_runs is not None:
             self._request.saved_runs.discard(self._request.run, saved.files)
-
-    def _with_project(self, transition: Transition) -> Transition:
-        """Update the project's path and URL in state.yaml along with the source commit, to avoid a separate commit."""
-        record = transition.record or self.snapshot.record
-        if self._owner is None or transition.environment is None or self._owner.is_recorded(record):
-            return transition
-        return replace(transition, record=replace(record, project=self._owner.record()))
-
-    def _write_transition(self, transition_push: TransitionPush, attempt_push: _PushAttempt) -> Landed:
-        """Push a transition with one of the `_attempt_` methods, retrying through outages and races."""
-        try:
-            landed = self._outage.retry(partial(self._repeat_with_rebase, transition_push, attempt_push))
-        except NylError as error:
-            if error.diagnostic.code is Code.PUSH_REFUSED:
-                self.abandon()
-            raise
-        self._end_outage()
-        self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))
-        return landed
-
-    def _repeat_with_rebase(self, transition_push: TransitionPush, attempt_push: _PushAttempt) -> Landed:
-        """Push the transition, and rebase it whenever another writer, such as another environment, moves its refs."""
-        tips = self._grant.tips
-        refusals = 0
-        for _ in attempts(self._access.clock.sleep, _TRANSITION_TRIES):
-            position, result = attempt_push(transition_push, tips)
-            is_confirmed = self._own_refs.proves(result)
-            if is_confirmed:
-                return self._mark_landed(transition_push, position)
-            tips = self._outage.retry(self._access.look)  # never push again before the outcome is known
-            is_on_state_refs = transition_push.reached(tips)
-            if is_on_state_refs:
-                return self._mark_landed(transition_push, position)
-            own_refs_moved = self._own_refs.catch_up(tips)
-            state_refs_moved = self._rebase(transition_push, tips)
-            refusals = 0 if state_refs_moved or own_refs_moved else refusals + 1
-            check_refusals(self._access, refusals, result)
-        raise contended(self._access.refs, _TRANSITION_TRIES)
-
-    def _attempt_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        return self._push_with_lease(transition_push, self._landed_lease(), "results")
-
-    def _landed_lease(self) -> Lease:
-        """Return a lease that lists the imported refs, to prevent a second import if this run dies before `release`."""
-        imported = self._lease_release.consumed
-        runs_kept_for_recover = tuple(sorted(imported.retired))
-        signals_refs_read = {**imported.signals, **self._own_refs.received}
-        return replace(
-            successor(self.lease, LeaseState.LANDED),
-            taken_over=(),  # the transition records any `nyl lease break`
-            consumed=imported.runs,
-            retired=runs_kept_for_recover,
-            received=signals_refs_read,
-        )
-
-    def _attempt_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        return self._push_with_lease(transition_push, self.lease, "amendment")
-
-    def _push_with_lease(
-        self, transition_push: TransitionPush, lease: Lease, label: str
-    ) -> tuple[Position, PushResult]:
-        """Move the lease and the state refs in one atomic push, so that a run that has lost the lease cannot write."""
-        own_refs = self._own_refs
-        before = own_refs.position
-        (lease_commit,) = transition_push.write(own_refs.committer.lease(lease, (before.lease_commit,)))
-        position = replace(before, lease=lease, lease_commit=lease_commit)
-        own_refs.attempt(position)  # lets `catch_up` recognise this lease commit if the response is lost
-        lease_update = RefUpdate(self._access.refs.lease, lease_commit, before.lease_commit)
-        return position, self._access.push([*transition_push.updates(), lease_update], label)
-
-    def _attempt_conclude(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        transition_push.write()
-        position = self._own_refs.position
-        refs = self._access.refs
-        own_deletions = [RefUpdate(refs.lease, None, position.lease_commit)]
-        if position.run_commit is not None:
-            own_deletions.append(RefUpdate(refs.run(position.run.run), None, position.run_commit))
-        updates = [*transition_push.updates(), *own_deletions, *self._lease_release.consumed.updates(tips)]
-        return position, self._access.push(updates, "conclusion")
-
-    def _mark_landed(self, transition_push: TransitionPush, position: Position) -> Landed:
-        """Update the session after the remote has accepted a transition."""
-        # `recorded` would mean that the push left something on the run ref for a later run to import.
-        self._own_refs.adopt(position, recorded=False)
-        self._lease_release.landed = True
-        self._lease_release.reported = dict(self._own_refs.holds)  # `cancel` keeps any later hold for the next run
-        self._access.seen.remember(transition_push.tips)
-        transition_push.remember()  # caches the written documents
-        return transition_push.landed
-
-    def _refs_to_delete(self, consumption: Consumption) -> Consumed:
-        """Return the dead runs' refs that `consumption` selects, with their expected commits."""
-        # A dead run may have left only a signals ref. Keep that ref, unless this command imports dead runs and thus
-        # applies their holds.
-        grant = self._grant if self._request.imports else replace(self._grant, holds={})
-        return Consumed.of(grant, consumption)
-
-    def _rebase(self, transition_push: TransitionPush, tips: RefTips) -> bool:
-        """Rebase the transition onto `tips`, and return whether a state ref had moved. Raises StateMoved."""
-        try:
-            return transition_push.follow(tips)
-        except StateMoved:
-            self.snapshot = self._read_snapshot(tips)
-            raise
-
-    def _read_snapshot(self, tips: RefTips) -> StateSnapshot:
-        """Read the current state, keeping the dead runs found when the lease was taken."""
-        return snapshot_of(self._access, replace(self._grant, position=self._own_refs.position), tips)
 
 
 def open_session(
