@@ -1,22 +1,28 @@
-"""Push a lease holder's checkpoints and its transition commit, and release the lease.
+"""Push a run's checkpoints and its transition commit while it holds an environment's lease, and release the lease.
 
-`open_session` takes the lease. A reconcile that deploys `db` then makes these calls, each of which is one push:
+`open_session` takes the lease. A reconcile that deploys `db` then makes four calls, each of which is one push:
 
-    checkpoint    the start record of `db`, to the run ref
-    checkpoint    the result of `db`
-    commit        the transition commit, to the state refs. The lease is now "landed", and blocks no other run
+    checkpoint    adds the start record of `db` to the run ref
+    checkpoint    adds the result of `db`
+    commit        adds the transition commit to the state refs, the desired and observed refs that store nyl's state
     release       deletes the lease and the run's refs
 
-A command with no run ref, such as `nyl attest`, calls `conclude`, which commits and releases in one push. `amend`
-writes a transition and keeps the lease. A run that cannot commit calls `cancel`, or `abandon` if it is already
-reporting another error. The next run then imports its results.
+`commit` also marks the lease "landed": the run's changes are in the state, so the lease no longer blocks other runs.
+A run that cannot commit calls `cancel`, which leaves its results on the run ref for the next run to import.
 
-`nyl hold` cannot take the lease during a run, so it pushes the hold to the run's "signals ref". Each checkpoint and
-the release expect that ref at its last known commit. They therefore fail after a new hold, and the session reads it.
+A push names the commit that it expects on each ref, and changes nothing if one of them has moved. That is also how a
+run learns of a hold. `nyl hold db` cannot take the lease during a run, so it pushes the hold to the run's "signals
+ref". The push of the next checkpoint or release then fails, and the session reads the hold.
 
-A push can succeed although its response is lost. Unless the response proves success, the session therefore fetches the
-refs (`access.look`) and inspects their commits, the `tips`. If no ref has moved, the failure was not a race but a
-"refusal", and `check_refusals` raises an error after a few of them.
+A push can also succeed although its response is lost. Checkpoints and transitions therefore use the same loop:
+
+1. Push. If Git's response shows that the lease ref moved as requested, the push is confirmed.
+2. Otherwise fetch the refs with `access.look`, which returns their commits, the `tips`.
+3. If the tips show that the push succeeded, stop. If another writer has moved a ref, read the change and push again.
+4. If no ref has moved, the failure is unexplained. `check_refusals` raises NYL-PUSH-REFUSED after a few rejections in a
+   row, or at once if the remote did not respond.
+
+`Outage.retry` repeats that whole loop while the remote is unreachable or the disk is full.
 """
 
 from collections.abc import Callable, Mapping
@@ -49,7 +55,7 @@ _TRANSITION_TRIES = 40
 """The number of attempts to push a transition to a ref that others keep moving. With pauses, about a minute."""
 
 _TransitionAttempt = Callable[[TransitionPush, RefTips], tuple[Position, PushResult]]
-"""Makes one attempt to push a transition. Returns the run's refs as they are if it succeeded, and Git's response."""
+"""Pushes a transition once. Returns the position that the run has if the push succeeded, and Git's response."""
 
 
 class Session:
@@ -68,28 +74,29 @@ class Session:
         owner: StateOwner | None = None,
     ) -> None:
         self._owner = owner
-        """The project that uses this state."""
+        """The project that uses this state. state.yaml records its path and URL."""
         self.snapshot = snapshot
         """The state to base decisions on. `commit` refreshes it before raising StateMoved."""
         self._access = access
         self._request = request
         self._grant = grant
-        """The result of taking the lease: the fetched tips, and the dead runs and their holds."""
+        """What the run found when it took the lease: the tips, the dead runs, and the holds sent to those runs."""
         self._own_refs = OwnRefs(access, request, grant, snapshot)
-        """This run's lease, run ref and signals ref.
+        """What the run knows about its lease ref, run ref and signals ref.
 
-        `position` has their last known commits, and `pending` the results not yet pushed. After a push, the session
-        calls `adopt` to move to the new position if the push is confirmed, or else `catch_up` with the fetched tips.
+        Its `position` has their last known commits, with the lease and the run record that they contain. Its `pending`
+        has the results that are not yet pushed, and its `holds` the holds read so far, both by unit.
         """
         self._lease_release = LeaseRelease(access, self._own_refs, grant)
-        """Makes the last push. The session records in it how far the run has come:
+        """Makes the push that releases the lease. The session sets these fields, which decide what that push does:
 
-        landed      a transition was pushed
+        landed      whether the transition commit was pushed
         reported    the holds that the run knew at that time
-        consumed    the refs of the imported dead runs, which the release deletes
-        done        the lease was released
+        consumed    the refs of the imported dead runs, to delete along with this run's
+        done        whether the lease is already released
         """
         self._outage = Outage(access, request.retry_timeout, request.given_up)
+        """Retries a step after a transient error. Its `error` is the latest one, or None if there is no outage."""
         self.saved: SavedCopy | None = None
         """The local copy of the run, while the remote lacks its results or has not released its lease."""
 
@@ -108,37 +115,47 @@ class Session:
         """The units whose results have not been pushed."""
         return frozenset(self._own_refs.pending)
 
-    def checkpoint(self, batch: Batch) -> Mapping[str, Hold]:
-        """Record results and starts in one push, and return all holds sent to this run.
+    # Checkpoints
 
-        Held units in `batch.starting` get no start record and must not be started. Takes one round trip unless new
-        holds have arrived. Raises NYL-LEASE-LOST after saving the results, NYL-PUSH-REFUSED and NYL-REMOTE-UNAVAILABLE.
+    def checkpoint(self, batch: Batch) -> Mapping[str, Hold]:
+        """Push the results and start records in `batch`, and return all holds sent to this run, by unit.
+
+        For example, a batch has the result of `db` in `checkpoints`, and `app` in `starting`. If a hold on `app` has
+        arrived, `app` gets no start record, and the caller must not start it.
+
+        Takes one round trip unless new holds have arrived. Raises NYL-LEASE-LOST after saving the results,
+        NYL-PUSH-REFUSED and NYL-REMOTE-UNAVAILABLE.
         """
         own_refs = self._own_refs
         outage = self._outage
         own_refs.pending.update(batch.checkpoints)
-        # Until the push succeeds, neither the units whose start was revoked (`withdrawn`) nor the new ones are running.
-        # A saved run must not list them as started, even if a failed push has recorded that.
+        # The `starting` units wait for this push, and the `withdrawn` ones have a start record but will never start.
+        # A local copy of the run must not list either as started, even if a failed push has recorded that.
         own_refs.unstarted |= batch.withdrawn.union(batch.starting)
-        if outage.error is not None:
+        if outage.error is not None:  # an earlier call failed, and no push has succeeded since
             self._save_locally(RunState.RUNNING)
-            if self._request.given_up():  # CI kills a cancelled job within seconds; `cancel` pushes once more
+            # CI kills a cancelled job within seconds, so leave the one remaining push to `cancel`.
+            if self._request.given_up():
                 raise outage.error
         push_checkpoint = partial(self._checkpoint_or_save, batch, began=self._access.clock.monotonic())
 
         def save_new_results() -> None:
+            """Between retries, add the results of the units that have finished since the batch was built."""
             if finished_during_outage := batch.later():
                 own_refs.pending.update(finished_during_outage)
                 self._save_locally(RunState.RUNNING)
 
-        # Git hosts report some internal errors as rejections, so retry those too if results are at stake.
-        # `idle` runs between the attempts.
+        # Git hosts report some internal errors as rejections, so retry those too if there are results to push.
         outage.retry(push_checkpoint, rejections=bool(own_refs.pending), idle=save_new_results)
         self._end_outage()
         return dict(own_refs.holds)
 
     def _checkpoint_or_save(self, batch: Batch, began: float) -> None:
-        """Postpone the deadline by the length of an outage, so that the starting units get their full time."""
+        """Push the batch, and save its results locally if that fails.
+
+        If an outage has lasted five minutes since `began`, the batch requests a lease deadline that is five minutes
+        later, so that the starting units get their full time.
+        """
         delay = timedelta(seconds=self._access.clock.monotonic() - began if self._outage.error else 0)
         try:
             self._checkpoint_until_confirmed(replace(batch, deadline=batch.deadline and batch.deadline + delay))
@@ -158,19 +175,22 @@ class Session:
             intended, response = own_refs.push_batch(replace(batch, starting=starting, withdrawn=withdrawn))
             is_confirmed = own_refs.proves(response)
             if is_confirmed:
-                own_refs.adopt(intended)
+                own_refs.adopt(intended)  # sets `position` and empties `pending`
                 return
             if not response.answered:
                 self._save_first_copy()
             tips = self._access.look()
-            own_refs_moved = own_refs.catch_up(tips)  # also reads new holds; may raise NYL-LEASE-LOST
-            # The push succeeded, although its response did not show that. `catch_up` has already updated the position.
+            # Update `position` and `holds` from the tips. Raises NYL-LEASE-LOST if the lease is no longer this run's.
+            own_refs_moved = own_refs.catch_up(tips)
+            # If the lease ref has the new commit, the push succeeded. Keep the fetched position, and empty `pending`.
             if tips.lease == intended.lease_commit:
                 own_refs.adopt(own_refs.position)
                 return
             unexplained_failures = 0 if own_refs_moved else unexplained_failures + 1
             check_refusals(self._access, unexplained_failures, response)
         raise contended(self._access.refs, _CHECKPOINT_TRIES)
+
+    # Transitions. `commit`, `amend` and `conclude` differ in what their push does to the lease.
 
     def commit(
         self, transition: Transition, archive: tuple[str, ...] = (), results: Mapping[str, Checkpoint] | None = None
@@ -188,11 +208,12 @@ class Session:
         transition_push = TransitionPush(
             self._access, self._own_refs.committer, self._with_project_location(transition), self.snapshot, archive
         )
+        # A run commits again if a hold prevents its release. The release then deletes the refs of both transitions.
         earlier_deletions = self._lease_release.consumed
         self._lease_release.consumed = earlier_deletions | self._dead_refs_to_delete(transition.consumes)
         try:
             return self._write_transition(transition_push, self._attempt_commit)
-        except StateMoved:
+        except StateMoved:  # the transition was not written, so the dead runs that it imports must keep their refs
             self._lease_release.consumed = earlier_deletions
             raise
 
@@ -205,6 +226,7 @@ class Session:
         self._write_transition(transition_push, self._attempt_amend)
         # Every successful `_write_transition` sets `landed`. Undo that, because this run keeps the lease and continues.
         self._lease_release.landed = False
+        # Read the new state without a fetch, by replacing the tips of the state refs with the commits just pushed.
         tips = self._grant.tips
         new_tips = replace(tips, commits={**tips.commits, **transition_push.tips})
         self.snapshot = self._read_snapshot(new_tips)
@@ -212,7 +234,7 @@ class Session:
     def conclude(self, transition: Transition, archive: tuple[str, ...] = ()) -> Landed:
         """Write the transition, unless it is empty, and release the lease in the same push.
 
-        This is for commands without a run ref. Raises the errors of `commit` and `release`.
+        This is for commands without a run ref, such as `nyl attest`. Raises the errors of `commit` and `release`.
         """
         if transition.empty:
             self.release(transition.consumes)
@@ -224,28 +246,35 @@ class Session:
         return state_commits
 
     def _with_project_location(self, transition: Transition) -> Transition:
-        """Update the project's path and URL in state.yaml along with the source commit, to avoid a separate commit."""
+        """Add the project's current path and URL to the transition, if state.yaml (`record`) does not have them.
+
+        To avoid a separate commit, only a transition that records the source commit (`environment`) makes this update.
+        """
         record = transition.record or self.snapshot.record
         if self._owner is None or transition.environment is None or self._owner.is_recorded(record):
             return transition
         return replace(transition, record=replace(record, project=self._owner.record()))
 
     def _dead_refs_to_delete(self, consumption: Consumption) -> Consumed:
-        """Return the dead runs' refs that `consumption` selects, with their expected commits."""
-        # A dead run may have left only a signals ref. Keep that ref, unless this command imports dead runs and thus
-        # applies their holds.
+        """Look up the refs of the dead runs that a transition lists by ID, with the commits expected on them."""
+        # The result also has the signals ref of each dead run that left only holds. A command that imports no dead runs
+        # does not apply those holds, so it omits them here, and their refs remain.
         grant = self._grant if self._request.imports else replace(self._grant, holds={})
         return Consumed.of(grant, consumption)
 
     def _write_transition(self, transition_push: TransitionPush, attempt: _TransitionAttempt) -> Landed:
-        """Push a transition with one of the `_attempt_` methods, retrying through outages and races."""
+        """Push a transition, retrying through outages and races, and return its commits on the state refs.
+
+        `attempt` makes each push. It is `_attempt_commit`, `_attempt_amend` or `_attempt_conclude`.
+        """
         try:
             state_commits = self._outage.retry(partial(self._attempt_until_confirmed, transition_push, attempt))
         except NylError as error:
             if error.diagnostic.code is Code.PUSH_REFUSED:
-                self.abandon()
+                self.abandon()  # cancels the run, which leaves its results for the next one
             raise
         self._end_outage()
+        # `on_snapshot` is a callback that receives each new version of the state.
         self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))
         return state_commits
 
@@ -262,7 +291,7 @@ class Session:
             is_on_state_refs = transition_push.reached(tips)
             if is_on_state_refs:
                 return self._note_transition_pushed(transition_push, intended)
-            own_refs_moved = self._own_refs.catch_up(tips)
+            own_refs_moved = self._own_refs.catch_up(tips)  # also reads new holds, and may raise NYL-LEASE-LOST
             state_refs_moved = self._rebase(transition_push, tips)
             unexplained_failures = 0 if state_refs_moved or own_refs_moved else unexplained_failures + 1
             check_refusals(self._access, unexplained_failures, response)
@@ -282,22 +311,27 @@ class Session:
 
     def _note_transition_pushed(self, transition_push: TransitionPush, new_position: Position) -> Landed:
         """Update the session after the remote has accepted a transition."""
-        # `recorded` would mean that the push left something on the run ref for a later run to import.
+        # Set `position` and empty `pending`. Unlike a checkpoint, this push `recorded` nothing for a later import.
         self._own_refs.adopt(new_position, recorded=False)
         self._lease_release.landed = True
         self._lease_release.reported = dict(self._own_refs.holds)  # `cancel` keeps any later hold for the next run
-        self._access.seen.remember(transition_push.tips)
+        self._access.seen.remember(transition_push.tips)  # lets a later fetch detect a rewritten state ref
         transition_push.remember()  # caches the written documents
         return transition_push.landed
 
     def _attempt_commit(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        """Push the transition and the landed lease."""
         return self._attempt_with_lease(transition_push, self._lease_after_commit(), "results")
 
     def _lease_after_commit(self) -> Lease:
-        """Return a lease that lists the imported refs, to prevent a second import if this run dies before `release`."""
+        """Return the landed lease, which lists the refs whose contents are now in the state.
+
+        If this run dies before `release` deletes those refs, the list keeps the next run from importing them again.
+        """
         imported = self._lease_release.consumed
+        # The checkpoints of a `retired` run are kept after its import, because an uncertain unit may need them.
         runs_kept_for_recover = tuple(sorted(imported.retired))
-        signals_refs_read = {**imported.signals, **self._own_refs.received}
+        signals_refs_read = {**imported.signals, **self._own_refs.received}  # the dead runs' and this run's
         return replace(
             successor(self.lease, LeaseState.LANDED),
             taken_over=(),  # the transition records any `nyl lease break`
@@ -307,6 +341,7 @@ class Session:
         )
 
     def _attempt_amend(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
+        """Push the transition and a new commit of the unchanged lease."""
         return self._attempt_with_lease(transition_push, self.lease, "amendment")
 
     def _attempt_with_lease(
@@ -315,14 +350,16 @@ class Session:
         """Move the lease and the state refs in one atomic push, so that a run that has lost the lease cannot write."""
         own_refs = self._own_refs
         current = own_refs.position
+        # `write` creates the state commits locally, along with the given lease commit, and returns the ID of that one.
         (lease_commit,) = transition_push.write(own_refs.committer.lease(lease, (current.lease_commit,)))
         intended = replace(current, lease=lease, lease_commit=lease_commit)
-        own_refs.attempt(intended)  # lets `catch_up` recognise this lease commit if the response is lost
+        own_refs.attempt(intended)  # notes that this lease commit is the run's own, in case the response is lost
         lease_update = RefUpdate(self._access.refs.lease, lease_commit, current.lease_commit)
         return intended, self._access.push([*transition_push.updates(), lease_update], label)
 
     def _attempt_conclude(self, transition_push: TransitionPush, tips: RefTips) -> tuple[Position, PushResult]:
-        transition_push.write()
+        """Push the transition, and delete the lease, any run ref, and the refs of the imported dead runs."""
+        transition_push.write()  # creates the state commits locally
         current = self._own_refs.position
         refs = self._access.refs
         own_deletions = [RefUpdate(refs.lease, None, current.lease_commit)]
@@ -330,6 +367,8 @@ class Session:
             own_deletions.append(RefUpdate(refs.run(current.run.run), None, current.run_commit))
         updates = [*transition_push.updates(), *own_deletions, *self._lease_release.consumed.updates(tips)]
         return current, self._access.push(updates, "conclusion")
+
+    # Releasing the lease
 
     def release(self, consumes: Consumption | None = None) -> Released:
         """Delete the lease, this run's refs, and the refs of the dead runs that it has imported.
@@ -345,15 +384,17 @@ class Session:
         if lease_release.done:
             return Released()
         wrote_transition = lease_release.landed
-        # `taken_over` lists the earlier uses of `nyl lease break` that no transition has recorded. If there are any,
-        # the release restores the broken lease, and keeps the dead runs' refs.
+        # Suppose that this run took the lease after `nyl lease break`. `taken_over` lists that event until a transition
+        # records it. Until then, the release restores the broken lease and keeps the dead runs' refs for the next run.
         has_unrecorded_break = bool(self.lease.taken_over)
         if not wrote_transition and not has_unrecorded_break:
             lease_release.consumed = self._dead_refs_to_delete(consumes or Consumption())
-        # `leave` deletes the lease and the run's refs. With a `handover`, it also takes the next environment's lease.
+        # `leave` deletes the lease and the run's refs. If the command continues with another environment, the
+        # `handover` adds that environment's lease to the same push.
         push_release = partial(lease_release.leave, self._request.handover)
         try:
-            # A landed lease blocks no other run, so only a run without a transition retries during an outage.
+            # A landed lease blocks no other run, so after a transition, do not wait for an outage to end.
+            # `raising_disk_errors` calls the function once, and reports a full disk as a NylError.
             released = raising_disk_errors(push_release) if wrote_transition else self._outage.retry(push_release)
             self._outage.end()
             if not released.ended:
@@ -375,7 +416,9 @@ class Session:
         own_refs.pending.update(batch.checkpoints if batch else {})
         if lease_release.done:
             return Released()
-        if lease_release.landed:  # the results are recorded, so only the refs remain to be deleted
+        if lease_release.landed:
+            # The results are in the state, so delete the lease and the refs. The signals ref stays if the run has read
+            # a hold since the transition. This is not `Session.abandon`, and it raises errors.
             return lease_release.abandon()
         lease_release.consumed = Consumed()  # no import was recorded, so the dead runs' refs must stay
         if self._outage.error is not None:  # the process may be killed while it waits for the remote
@@ -384,7 +427,7 @@ class Session:
             released = raising_disk_errors(self._release_without_transition)
         except NylError as error:
             if error.diagnostic.code is Code.LEASE_LOST and not own_refs.pending:
-                self._end_outage()
+                self._end_outage()  # every result was pushed, so the local copy is not needed
             else:
                 self._save_locally(RunState.FINISHED)
             raise
@@ -395,10 +438,11 @@ class Session:
         """Release the lease. If the run has progress or holds to import, keep its run ref and mark it finished."""
         needs_import = self._own_refs.recorded or bool(self._own_refs.holds)
         if not needs_import:
-            released = self._lease_release.leave()  # changes nothing if a hold has just arrived
+            # Delete the lease and the run's refs. If a hold has just arrived, nothing changes and `ended` is false.
+            released = self._lease_release.leave()
             if released.ended:
                 return Released()
-        return self._lease_release.finish()  # keeps the run ref
+        return self._lease_release.finish()  # releases the lease, and keeps the run ref and any holds
 
     def abandon(self) -> None:
         """Cancel and ignore failures, so that the caller can report its original error."""
@@ -407,7 +451,13 @@ class Session:
         except NylError:
             return
 
+    # The local copy of the run
+
     def _save_locally(self, state: RunState) -> None:
+        """Save the run ref's contents and the pending results in the clone and a file, replacing any earlier copy.
+
+        The clone's next run imports the copy, or a person passes the file to `nyl recover --from-file`.
+        """
         saved_runs = self._request.saved_runs
         if saved_runs is not None:
             run_contents = SavedRun(
@@ -432,7 +482,10 @@ class Session:
 def open_session(
     access: StateAccess, request: RunRequest, wait: timedelta | None, owner: StateOwner | None = None
 ) -> Session:
-    """Acquire the lease and read the state under it. Raises the errors of `take` and `StateAccess.state`."""
+    """Take the lease, waiting up to `wait` for another run to release it, and read the state.
+
+    Raises the errors of `take` and `StateAccess.state`, and NYL-STATE-FOREIGN if the state is not that of `owner`.
+    """
     grant = take(access, request, wait)
     try:
         snapshot = snapshot_of(access, grant, grant.tips)
@@ -440,6 +493,7 @@ def open_session(
             owner.check(snapshot)
         return Session(access, request, grant, snapshot, owner)
     except BaseException:
+        # Release the lease again. A failure to do so is ignored, so that the caller sees the original error.
         committer = Committer(request.identity, access.clock.now())
         withdraw_quietly(access, committer, grant.position, grant.runs)
         raise
@@ -449,8 +503,8 @@ def open_session(
 def snapshot_of(access: StateAccess, grant: Grant, tips: RefTips) -> StateSnapshot:
     """Return the fetched state with the holder's lease, dead runs and holds."""
     run_id = grant.position.run.run
-    # If the state is missing, any lease or run ref suggests that it once existed. This run's own must not count, unless
-    # it replaced an earlier lease.
+    # If the state is missing, the error depends on whether it ever existed, which a lease or run ref suggests.
+    # `own_run` excludes the refs that this run has just created. They do count if it replaced an earlier lease.
     found_lease_free = grant.replaced is None
     snapshot = replace(
         access.state(tips, own_run=run_id if found_lease_free else None),
