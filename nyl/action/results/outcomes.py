@@ -6,9 +6,9 @@ reconcile fails. `skip_if_superseded` replaces the error with a notice, and the 
 `cli/action/publishing.py` puts the result of the step's command into a `StepReport`, and then:
 
 1. Amends it with `with_stages`, `skip_if_superseded` and `with_error`. The first two also print annotations.
-2. Derives the step's exit code from the command's, which is `StepReport.exit`. `deciding_exit` first excuses a
-   superseded step or a denied plan, and `step_exit` then applies the input `fail-on-waiting`.
-3. Writes the outputs. `result` is `step_result` of the command's exit code, without those corrections.
+2. Derives the step's exit code from `StepReport.exit`, which is the command's unless `with_error` has replaced it.
+   `deciding_exit` excuses a superseded step or a denied plan, and `step_exit` then applies the input `fail-on-waiting`.
+3. Writes the outputs. `result` is `step_result` of `StepReport.exit`, without those corrections.
 """
 
 from collections.abc import Mapping, Sequence

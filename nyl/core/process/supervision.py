@@ -233,7 +233,7 @@ class Supervision:
         else:
             # A child may be about to exit, such as a `tee` that still has output to flush.
             self._drain_until(time.monotonic() + _DRAIN_SECONDS, lambda: not group_is_alive(group))
-            # Record whether the SIGKILL below ends any child. The caller warns about that, unless the run is cancelled.
+            # Record whether the SIGKILL below ends any child. A caller may warn about that.
             self._killed_children = group_is_alive(group) and not self._call.cancellation.cancelled
         signal_group(group, signal.SIGKILL)
         self._drain_until(time.monotonic() + _DRAIN_SECONDS, lambda: not self._streams)

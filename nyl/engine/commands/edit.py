@@ -40,8 +40,8 @@ OPERATION = "update-source-locks"
 def create(workspace: Workspace, what: Editable, name: str, labels: Mapping[str, str], kind: str = "Command") -> Edit:
     """Write a new environment or unit, or raise the errors that it would introduce.
 
-    A new environment gets the settings on which two or more existing environments all agree. Any other setting, such as
-    a database name, may belong to production. `edit.unset` lists those fields, which the user must fill in.
+    A new environment copies a setting only if several existing ones have it and all agree. Any other setting, such as
+    a database name, may belong to production. `edit.unset` lists the fields that the user must still fill in.
     """
     edit = creation_edit(workspace.worktree, workspace.worktree_files, what, name, labels=labels, kind=kind)
     if not edit.unset:
