@@ -461,15 +461,16 @@ def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mappin
 
 def _log_closing_lines(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:
     """Print the rollback commands and the summary to stderr, because scripts read piped stdout."""
-    # In nyl's Action, a suggested command would bypass GitHub's required reviewers. The job summary names a workflow.
-    is_in_github_action = "NYL_ACTION_OPERATION" in environ
+    # The Action sets this variable for an operation without a plan, such as `hold`. A suggested command would bypass
+    # GitHub's required reviewers there. The job summary suggests a workflow instead.
+    may_suggest_commands = "NYL_ACTION_OPERATION" not in environ
     if kind in _UNIT_RESULT_KINDS and view.progress is not ProgressMode.OFF:
-        if not is_in_github_action:
+        if may_suggest_commands:
             _log_rollback_commands(report)
         _log_summary(report)
     elif kind is ReportKind.STATUS:
         _log_rollback_commands(report)
-    elif report.operation == "recover" and not is_in_github_action:
+    elif report.operation == "recover" and may_suggest_commands:
         _log_recovery(report)
 
 
