@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Set
 
 from nyl.engine.commands.deployment_history import DeploymentHistory, RecordedRun
-from nyl.engine.rules.rollback_choice import History, PastRun
+from nyl.engine.rules.rollback_history import History, PastRun
 from nyl.engine.rules.rollbacks import RollbackTarget
 from nyl.state.model.promotions import PromotionRecord
 

@@ -16,7 +16,7 @@ What have the runs done so far?
 Which version goes to which environment?
     versions, stages, stage_edits
 How does an environment return to an earlier version, and stay there?
-    rollback_choice, rollbacks, rollback_continuations, pauses, kept_versions, cautions
+    rollback_choice, rollback_history, rollbacks, rollback_continuations, pauses, kept_versions, cautions
 What should the user do next?
     next_steps, conditions, enabled_edits
 

@@ -1,0 +1,325 @@
+"""Check a promotion against its *target*, the environment that receives it, before the promotion is stored.
+
+Suppose that `nyl promote` passes v2 and an image to prod, but a unit of prod reads a value `tag` that the promotion
+lacks. The next reconcile of prod would fail, so the promotion is refused. Each function here looks ahead to that
+reconcile. `promote.py` calls them in this order:
+
+1. `check_target` validates the target and the promoted values.
+2. `check_rollback`, for a rollback only, checks that no unit would be blocked, and lists the scripts that run again.
+3. `undone_hotfix_warnings` and `rotated_secret_warnings` only give advice.
+
+A `record` is a promotion's source commit and values. The target stores one for each PromotionPath ("path"), and
+`snapshot` is its state. To look ahead, the functions compute:
+
+* a `Source`: the commit that the reconcile would deploy;
+* a `PreparedEnvironment`: the validated units at that commit;
+* a `Survey`: their comparison with the state. Its `resolutions` have each unit's status, and its `ledger` has the
+  unit's stored records.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
+
+from nyl.core.codes import Code
+from nyl.core.diagnostics import Diagnostic, NylError, NylErrors, Problems, Severity
+from nyl.core.pointers import field_path
+from nyl.core.sentences import REASON, Clauses, Phrase, Sentence, command, listed
+from nyl.core.structs import replace
+from nyl.core.text import enumerated, with_article
+from nyl.engine.prepare.environment import PreparedEnvironment, render_environment
+from nyl.engine.prepare.invocation import Invocation
+from nyl.engine.prepare.promotions import Promotions
+from nyl.engine.prepare.sources import Source, decide_source, promoted_source
+from nyl.engine.prepare.states import States
+from nyl.engine.prepare.units import CheckedUnit, recovery_policy
+from nyl.engine.prepare.workspace import Workspace
+from nyl.engine.resolution.forks import hotfix_loss_warnings
+from nyl.engine.resolution.producers import ForeignProducers, Unavailable
+from nyl.engine.rules.decision import DecisionStatus
+from nyl.engine.rules.next_steps import REVIEW_SCRIPTS, retry_command
+from nyl.engine.run.survey import Survey, survey_environment
+from nyl.kubernetes.inputs.declarations import describe_input_value, has_type
+from nyl.project.resources import Environment
+from nyl.project.units import COMMON_REFERENCE_FIELDS
+from nyl.state.model.documents import ConditionState, Work
+from nyl.state.model.promotions import PromotionRecord
+from nyl.state.model.snapshot import StateSnapshot
+from nyl.units.driver import RecoveryPolicy
+
+_NOT_VALIDATION_ERRORS = (Code.REMOTE_UNAVAILABLE, Code.RUN_CANCELLED)
+
+
+# Looking ahead
+
+
+def with_record(snapshot: StateSnapshot, record: PromotionRecord) -> StateSnapshot:
+    """Return the target's state as it will be once `record` is stored."""
+    return replace(snapshot, promotions={**snapshot.promotions, record.path: record})
+
+
+def _commit_to_deploy(
+    workspace: Workspace, environment: Environment, records: Mapping[str, PromotionRecord]
+) -> Source | None:
+    """Return the commit that the target's next reconcile runs, or None if that commit has yet to be promoted."""
+    path = environment.source.promotion_path
+    if path is None:
+        return decide_source(workspace, environment, None)
+    return promoted_source(workspace, environment, records[path]) if path in records else None
+
+
+@contextmanager
+def _open_target(workspace: Workspace, environment: Environment, source: Source) -> Iterator[Invocation]:
+    """Render the target's units at a commit. The result's `prepare` validates them, and raises NylError."""
+    invocation = Invocation.unrendered(workspace)
+    with closing(invocation.sources):
+        invocation.rendered = {environment.name: render_environment(workspace, environment, source, invocation.sources)}
+        yield invocation
+
+
+# Step 1: validate the target
+
+
+def check_target(
+    workspace: Workspace, environment: Environment, record: PromotionRecord, records: Mapping[str, PromotionRecord]
+) -> list[Diagnostic]:
+    """Validate the target as its next reconcile would, after `record` joins its stored `records`.
+
+    Returns the warnings about its SOPS file. Raises NYL-PROMOTION-INVALID for each problem. Values of other paths may
+    still be missing.
+    """
+    records = {**records, record.path: record}
+    source = _commit_to_deploy(workspace, environment, records) or Source(record.source_commit)
+    try:
+        with _open_target(workspace, environment, source) as invocation:
+            prepared = invocation.prepare(environment.name)
+    except NylError as error:
+        if error.diagnostic.code in _NOT_VALIDATION_ERRORS:
+            raise
+        raise _invalid_target_error(environment, source, error.diagnostics) from error
+    promotions = Promotions.of(prepared, records)
+    units = prepared.units.values()
+    causes = [found.diagnostic for unit in units for found in _value_errors(prepared, unit, promotions, record)]
+    if causes:
+        raise _invalid_target_error(environment, source, causes)
+    if not workspace.config.secrets.uses_sops:
+        return []
+    from nyl.engine.prepare.secrets_checks import prepared_sops_warnings
+
+    return prepared_sops_warnings(workspace, prepared)
+
+
+def _value_errors(
+    prepared: PreparedEnvironment, unit: CheckedUnit, promotions: Promotions, record: PromotionRecord
+) -> Iterator[NylError]:
+    """Yield an error for each value that a unit reads from `record`, if it is missing or has the wrong type."""
+    values = promotions.values(unit)
+    types = _required_types(prepared, unit)
+    for reference in unit.promotions:
+        if promotions.records.get(reference.path) is not record:
+            continue  # The value comes from another path.
+        pointer = reference.pointer
+        if pointer not in values:
+            problem = "is no longer declared"
+        elif pointer in types and not has_type(values[pointer], types[pointer]):
+            problem = f"must be {with_article(types[pointer])}, not {describe_input_value(values[pointer])}"
+        else:
+            continue
+        message = f"The value {reference.value} for `{field_path(pointer, 'spec')}` of unit {unit.name} {problem}."
+        fix = f"correct `spec.values.{reference.value}` of PromotionPath {record.path}, or promote another version"
+        yield unit.located(NylError(Code.PROMOTION_INVALID, message, fix))
+
+
+def _required_types(prepared: PreparedEnvironment, unit: CheckedUnit) -> Mapping[str, str]:
+    """Return the type that a promoted value must have in a Release input or a mapping field, by JSON pointer."""
+    fields = unit.driver.schema().get("properties", {}).items()
+    mappings = (f"/{name}" for name, schema in fields if isinstance(schema, Mapping) and schema.get("type") == "object")
+    expansion = prepared.rendered.expansions.get(unit.name)
+    release_input_types = expansion.types if expansion else {}
+    return {**dict.fromkeys((*COMMON_REFERENCE_FIELDS, *mappings), "object"), **release_input_types}
+
+
+def _invalid_target_error(environment: Environment, source: Source, causes: Iterable[Diagnostic]) -> NylError:
+    """Build an error with one NYL-PROMOTION-INVALID for each cause, sorted by file and line."""
+    prefix = f"Environment {environment.name} does not validate at commit {source.commit[:12]}"
+    return NylErrors(
+        NylError(
+            Code.PROMOTION_INVALID,
+            f"{prefix}: {cause.message}",
+            cause.fix,
+            environment=environment.name,
+            unit=cause.unit,
+            location=cause.location,
+        )
+        for cause in sorted(causes, key=_file_and_line)
+    )
+
+
+def _file_and_line(cause: Diagnostic) -> tuple[str, int]:
+    return (cause.location.file, cause.location.line) if cause.location else ("", 0)
+
+
+# Step 2: check a rollback
+
+
+def check_rollback(
+    workspace: Workspace, environment: Environment, record: PromotionRecord, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """List the scripts that the target's next reconcile runs again after a rollback.
+
+    Raises NYL-PROMOTION-INVALID if that reconcile could not deploy the rollback's commit.
+    """
+    name = environment.name
+    after = with_record(snapshot, record)
+    source = _commit_to_deploy(workspace, environment, after.promotions) or Source(record.source_commit)
+    try:
+        with _open_target(workspace, environment, source) as invocation:
+            survey = survey_environment(invocation, invocation.prepare(name), after, evaluates_fingerprints=False)
+    except NylError as error:  # The list is only advice, and must not prevent a rollback.
+        message = f"Cannot list the scripts that the rollback runs again: {error.diagnostic.message}"
+        plan = Sentence("run ", command("plan", name))
+        return (Diagnostic(Code.PROMOTE_RERUN, message, plan, Severity.WARNING, name),)
+    promotes_source_commit = environment.source.promotion_path == record.path
+    if promotes_source_commit:
+        problems = Problems()
+        for problem in _producer_errors(invocation.states, survey):
+            problems.add(problem)
+        problems.raise_any()
+    return _rerun_warnings(name, survey)
+
+
+def _producer_errors(states: States, survey: Survey) -> Iterator[NylError]:
+    """Yield an error for each use of a unit or value that another environment no longer provides."""
+    prepared = survey.prepared
+    producers = ForeignProducers(states, states.workspace.worktree.declared, preceding={}, source=prepared.source)
+    for unit in prepared.units.values():
+        resolution = survey.resolutions[unit.name]
+        if resolution.status is DecisionStatus.HELD or resolution.is_skipped:
+            continue
+        required_from_other_environments = unit.foreign & unit.required
+        for address in sorted(required_from_other_environments, key=str):
+            references = (reference for reference in unit.references if reference.producer == address)
+            if obstacle := producers.lasting_obstacle(address, references):
+                yield _undeployable(survey, unit, obstacle)
+
+
+def _undeployable(survey: Survey, unit: CheckedUnit, obstacle: Unavailable) -> NylError:
+    """Build the error of a unit that a rollback would leave blocked. `obstacle` says which producer it lacks."""
+    name = survey.prepared.name
+    fix = obstacle.fix
+    if unit.name in survey.snapshot.desired:
+        hold = command("hold", name, unit=unit.name, reason=REASON)
+        fix = Clauses(fix, Sentence("to roll back only the other units, run ", hold, " first"))
+    return NylError(
+        Code.PROMOTION_INVALID,
+        Sentence(
+            f"Cannot roll {name} back to commit {survey.prepared.source.commit[:12]}, ",
+            f"because unit {unit.name} would be blocked: ",
+            obstacle.reason,
+            ".",
+        ),
+        fix,
+        environment=name,
+        unit=unit.name,
+        location=unit.rendered.location,
+    )
+
+
+def _rerun_warnings(name: str, survey: Survey) -> tuple[Diagnostic, ...]:
+    """Warn about the scripts that a rollback runs again in the environment `name`, and say how to start it."""
+    to_recover = [unit for unit in survey.prepared.order if _needs_recovery(survey, unit)]
+    scripts = list(_rerun_scripts(survey, to_recover))
+    if not scripts:
+        return ()
+    message = f"The rollback runs these scripts again in {name}: {', '.join(scripts)}."
+    reconcile = Sentence("run ", command("reconcile", name, no_destroy=True), " to roll back")
+    # A `Phrase` has one text for terminals, and another for reports on GitHub. The workflow `nyl-promote` reconciles by
+    # itself, so its report explains how to review the scripts first (`REVIEW_SCRIPTS`).
+    fix = Sentence(Phrase(reconcile, in_workflow=Sentence(REVIEW_SCRIPTS)))
+    if to_recover:
+        check = f"check what the last execution of {enumerated(to_recover)} changed and run "
+        retries = listed(retry_command(name, unit) for unit in to_recover)
+        only_in_workflow = Phrase("", in_workflow=Sentence(REVIEW_SCRIPTS, "; "))
+        fix = Sentence(only_in_workflow, check, retries, ", then ", reconcile)
+    return (Diagnostic(Code.PROMOTE_RERUN, message, fix, Severity.WARNING, name),)
+
+
+def _needs_recovery(survey: Survey, name: str) -> bool:
+    """Return whether the rollback stops at a failed or uncertain unit until `nyl recover` allows a retry."""
+    resolution = survey.resolutions[name]
+    observed = survey.ledger.observed_of(name)
+    condition = observed.condition if observed else None
+    if condition is None or condition.work is not Work.EXECUTION:
+        return False
+    if _is_left_as_is(survey, name):
+        return False
+    if condition.state is ConditionState.FAILED:
+        return not condition.retryable
+    # The unit is uncertain.
+    unit = survey.prepared.units[name]
+    policy = recovery_policy(unit, resolution.resolved_spec or unit.rendered.spec)
+    return condition.needs_operator or policy is RecoveryPolicy.MANUAL
+
+
+def _rerun_scripts(survey: Survey, to_recover: Collection[str]) -> Iterator[str]:
+    """Yield the deployed scripts that the rollback runs, or may run. Those in `to_recover` run after `nyl recover`."""
+    for name in survey.prepared.order:
+        unit = survey.prepared.units[name]
+        resolution = survey.resolutions[name]
+        recorded = survey.ledger.desired_of(name)  # None if the unit is new
+        status = resolution.status
+        if not unit.is_script or recorded is None or _is_left_as_is(survey, name):
+            continue
+        if name in to_recover:
+            yield name
+        elif status is DecisionStatus.BLOCKED or resolution.key is None:
+            # Its execution key is not known yet, so only changed files prove that it runs.
+            has_other_files = recorded.inputs.files != survey.prepared.inputs[name].record.files
+            yield name if has_other_files else f"{name} (if its inputs change)"
+        elif status in (DecisionStatus.READY, DecisionStatus.AWAITING_APPROVAL):
+            yield name
+
+
+def _is_left_as_is(survey: Survey, name: str) -> bool:
+    """Return whether the rollback skips a unit, because it has `forwardOnly: true` or is already current."""
+    resolution = survey.resolutions[name]
+    # A skipped `forwardOnly` unit stays at the commit that it last ran from.
+    is_skipped_as_forward_only = bool(resolution.kept_commit)
+    has_current_receipt = resolution.decision.readable
+    return is_skipped_as_forward_only or has_current_receipt
+
+
+# Step 3: give advice
+
+
+def undone_hotfix_warnings(
+    workspace: Workspace, environment: Environment, snapshot: StateSnapshot
+) -> tuple[Diagnostic, ...]:
+    """Warn if deploying the promotion undoes a hotfix, which is a commit that was deployed with --source.
+
+    This is only advice, so an error does not prevent the promotion.
+    """
+    source_override = snapshot.environment_record.override if snapshot.environment_record else None
+    if source_override is None:
+        return ()
+    with suppress(NylError):
+        if source := _commit_to_deploy(workspace, environment, snapshot.promotions):
+            with _open_target(workspace, environment, source) as invocation:
+                store = invocation.states.store(environment)
+                return hotfix_loss_warnings(workspace, invocation.prepare(environment.name), store, snapshot)
+    return ()
+
+
+def rotated_secret_warnings(
+    workspace: Workspace, environment: Environment, snapshot: StateSnapshot
+) -> list[Diagnostic]:
+    """Warn about the target's rotated secrets. They are only advice, so an error does not prevent the promotion."""
+    if not workspace.config.secrets.uses_sops:
+        return []
+    with suppress(NylError):
+        source = _commit_to_deploy(workspace, environment, snapshot.promotions)
+        if source is None:
+            return []
+        with _open_target(workspace, environment, source) as invocation:
+            prepared = invocation.prepare(environment.name)
+            return survey_environment(invocation, prepared, snapshot, evaluates_fingerprints=False).secret_warnings()
+    return []
