@@ -22,7 +22,7 @@ from nyl.engine.discovery.fallbacks import as_template, fallback
 from nyl.engine.discovery.fallbacks import exceptions as values_not_produced_by
 from nyl.engine.discovery.units import ProposedUnit, TargetEnvironments, address
 from nyl.project.resources import UNITS
-from nyl.units.terraform.discovery import AdoptionProblem
+from nyl.units.terraform.review import AdoptionProblem
 
 _CONDITION = r'environment\.metadata\.name in (\["[a-z0-9-]+"(?:, "[a-z0-9-]+")*\])'
 _QUOTED_CONDITION = r"'\{\{ \(" + _CONDITION + r"\) \| native \}\}'"
@@ -49,10 +49,9 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
     text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
     specs = {_first_environment(each): _spec(each) for each in units}
-    is_restricted = placement.restricted_to is not None
     # A unit that is not restricted has one spec, which is already meant for every environment.
-    text += fields_yaml(specs, adds_fallbacks=is_restricted)
-    if is_restricted:
+    text += fields_yaml(specs, adds_fallbacks=bool(placement.restricted_to))
+    if placement.restricted_to is not None:
         return text + _enabled_line(units)
     return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
 
