@@ -26,7 +26,7 @@ import yaml
 
 from nyl.engine.discovery.job_variables import JobVariable
 from nyl.units.source_tree import SourceTree
-from nyl.units.terraform.discovery import AdoptionProblem
+from nyl.units.terraform.review import AdoptionProblem
 
 _KEY_BY_CONTEXT = {"secrets": "secrets", "vars": "variables"}
 """The key in [github] for each of GitHub's contexts."""

@@ -17,7 +17,7 @@ from nyl.engine.discovery.secret_lists import secret_list_warnings
 from nyl.project.config import load_config
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import plan_remedy
-from nyl.units.terraform.discovery import RootModule
+from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.layouts.deployments import RootDeployment
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 

@@ -17,8 +17,8 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from nyl.project.parsing.envelopes import has_template_tags
-from nyl.units.terraform.discovery import AdoptionProblem
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment, question
+from nyl.units.terraform.review import AdoptionProblem
 
 FILE_NAMES = ("atlantis.yaml", "atlantis.yml")
 _EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")

@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from nyl.units.terraform.discovery import AdoptionProblem
+from nyl.units.terraform.review import AdoptionProblem
 
 
 class RootDeployment(Struct, frozen=True):

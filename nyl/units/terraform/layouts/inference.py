@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from nyl.core.structs import replace
-from nyl.units.terraform.discovery import SAMPLES, AdoptionProblem
+from nyl.units.terraform.discovery import SAMPLES
 from nyl.units.terraform.layouts.argument_files import VARIABLE_SUFFIXES, file_deployments, is_backend_file
 from nyl.units.terraform.layouts.deployments import ArgumentFile, RootDeployment, RootFacts, question
 from nyl.units.terraform.layouts.names import (
@@ -31,6 +31,7 @@ from nyl.units.terraform.layouts.names import (
     without_environment,
     words,
 )
+from nyl.units.terraform.review import AdoptionProblem
 
 
 class Layout(Struct, frozen=True):

@@ -17,12 +17,14 @@ from nyl.core.yaml.io import load_documents
 from nyl.project.files.paths import ancestor_directories
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import automatic_var_files, read_backend_files
-from nyl.units.terraform.discovery import REGENERATE, SAMPLES, Role, RootModule, source_files
+from nyl.units.terraform.analysis.root_module import RootModule
+from nyl.units.terraform.discovery import SAMPLES, Role, source_files
 from nyl.units.terraform.layouts import atlantis
 from nyl.units.terraform.layouts.argument_files import VARIABLE_SUFFIXES
 from nyl.units.terraform.layouts.deployments import ArgumentFile, RootFacts, question
 from nyl.units.terraform.layouts.inference import Layout
 from nyl.units.terraform.layouts.names import words
+from nyl.units.terraform.review import REGENERATE
 
 _TERRAFORM_SUFFIXES = (*VARIABLE_SUFFIXES, ".tfbackend")
 _OTHER_FORMATS = re.compile(r"\.(hcl|backend)$|(backend|state).*\.(conf|config|cfg|json|txt)$")

@@ -1,0 +1,345 @@
+"""Evaluate a root module as a unit runs it: its variables, the state that it writes, and the states that it reads.
+
+Suppose that `app` has a `terraform_remote_state` block for the S3 backend of `network`. With a `RootModule` for each:
+
+    network.state          # "Terraform state s3(bucket=b, key=network)"
+    app.remote_states()    # yields that same name, so `app` depends on `network`
+
+`WrappedModule` does the same for a module that Terragrunt runs.
+
+Terraform is not run, so the `Value` of an expression may be only partly known:
+
+* `ANY` represents an unknown value, or unknown text within a string. `is_known` accepts only strings without it.
+* `either([a, b])` is a value that may be `a` or `b`, and `options` lists these alternatives.
+* `CLONE` represents the absolute path of the repository root, as in `f"{CLONE}/modules/vpc"`.
+* `UNKNOWN` appears in a block's `settings`, which hold only constants, in place of any other expression. This file also
+  passes it as a variable's default: if the lookup returns it, nothing has set the variable.
+
+A `Scope` evaluates the expressions in one call of a module, so a module that is called twice has two scopes.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from nyl.core.diagnostics import Location
+from nyl.units.inputs import DeclaredSource
+from nyl.units.source_tree import SourceTree
+from nyl.units.terraform.analysis.configuration import (
+    UNKNOWN,
+    Module,
+    RootVariables,
+    automatic_var_files,
+    is_local_source,
+    read_backend_files,
+)
+from nyl.units.terraform.analysis.evaluation import Frame, Scope
+from nyl.units.terraform.analysis.file_reads import FileReads
+from nyl.units.terraform.analysis.syntax import HclBlock
+from nyl.units.terraform.analysis.terragrunt.config import TerragruntConfig, strings
+from nyl.units.terraform.analysis.terragrunt.state import generated_backends
+from nyl.units.terraform.analysis.values import ANY, CLONE, Value, either, is_known, options, text
+from nyl.units.terraform.ownership import state_name
+
+
+class RootModule:
+    """A root module as one unit runs it in one environment.
+
+    `directory` is the module's path in `tree`, `program` is `terraform` or `tofu`, and `spec` is the unit's spec.
+    Paths in the spec are relative to `folder`, the project directory. If the unit pins its module to another commit or
+    repository, `folder` is in `project_tree` instead of `tree`.
+    """
+
+    def __init__(
+        self,
+        tree: SourceTree,
+        directory: str,
+        program: str,
+        spec: Mapping[str, Any],
+        folder: str = "",
+        project_tree: SourceTree | None = None,
+    ) -> None:
+        self._spec = spec
+        self._file_reads = FileReads(tree, directory, program)
+        """Loads modules, and records the paths that evaluated expressions read, as in `file("init.sh")`."""
+        self._project = DeclaredSource(project_tree or tree, folder)
+        var_files = [(tree, path) for path in automatic_var_files(tree, directory)]
+        var_files += [(self._project.tree, self._project.locate(path)) for path in spec.get("varFiles", ())]
+        self.var_files = tuple(path for _, path in var_files)
+        """Those that Terraform loads by itself, such as `terraform.tfvars`, followed by `spec.varFiles`."""
+        self._variables = RootVariables(spec, var_files)
+        """Looks up an input variable. `spec.variables` overrides the variable files, which override `TF_VAR_*`."""
+        self.module = self._file_reads.module(directory)
+        self._scope = Scope(self.module, self._value, self._variables.workspace, self._file_reads)
+
+    def _value(self, name: str, default: Value) -> Value:
+        """Return the value of an input variable. `WrappedModule` adds Terragrunt's inputs."""
+        return self._variables.value(name, default)
+
+    @cached_property
+    def _scopes(self) -> list[Scope]:
+        return list(_with_children(self._scope))
+
+    @property
+    def modules(self) -> list[Module]:
+        """The root module and the local modules that it calls, directly or indirectly."""
+        return list({scope.module.directory: scope.module for scope in self._scopes}.values())
+
+    @property
+    def remote_modules(self) -> list[tuple[Location, str]]:
+        """The location and source of each call of a remote module, also in the local modules."""
+        calls: list[tuple[Location, str]] = []
+        for scope in self._scopes:
+            for call in scope.module.of_type("module"):
+                for source in options(scope.attribute(call, "source")):
+                    if isinstance(source, str) and not is_local_source(source):
+                        calls.append((call.location, source))
+        return calls
+
+    @property
+    def is_readable(self) -> bool:
+        """Whether the module is in the repository, so that its input variables are known."""
+        return True
+
+    def variable(self, name: str) -> Value:
+        """Return the value of an input variable, or UNKNOWN."""
+        declared = self.module.variables.get(name)
+        return self._variables.value(name, declared.settings.get("default", UNKNOWN)) if declared else UNKNOWN
+
+    @property
+    def workspace(self) -> str:
+        """The workspace that the spec selects."""
+        return str(self._spec.get("workspace", "default"))
+
+    @property
+    def has_computed_backend(self) -> bool:
+        """Whether the backend block refers to variables or local values."""
+        return self.module.backend is not None and UNKNOWN in self.module.backend.settings.values()
+
+    @property
+    def backend_type(self) -> str | None:
+        """The backend type from the module or the spec."""
+        return self.module.backend.name if self.module.backend else self._spec.get("backendType")
+
+    @property
+    def may_run_remotely(self) -> bool:
+        """Whether the backend is HCP Terraform or a compatible service."""
+        return self.backend_type in ("cloud", "remote")
+
+    @cached_property
+    def backend_settings(self) -> Mapping[str, Any]:
+        """The module's backend settings, overridden by `spec.backendFiles` and `spec.backend`."""
+        settings = dict(self.module.backend.settings if self.module.backend else {})
+        if self.has_computed_backend:
+            terraform_blocks = self.module.of_type("terraform")
+            backends = [nested for block in terraform_blocks for nested in block.nested("backend", "cloud")]
+            backend = backends[-1]
+            # Evaluate the expressions that are `UNKNOWN` in `settings`, such as `key = "${var.stage}.tfstate"`.
+            for name in backend.attributes:
+                value = self._scope.attribute(backend, name)
+                if is_known(value):
+                    settings[name] = value
+        files = map(self._project.locate, self._spec.get("backendFiles", ()))
+        from_files = read_backend_files(self._project.tree, files) or {}
+        return {**settings, **from_files, **self._spec.get("backend", {})}
+
+    @property
+    def uses_workspaces(self) -> bool:
+        """Whether the configuration expects a workspace to be selected."""
+        settings = self.backend_settings
+        if self.may_run_remotely:
+            workspaces = settings.get("workspaces")
+            has_fixed_workspace = isinstance(workspaces, Mapping) and "name" in workspaces
+            return not has_fixed_workspace
+        is_configured = "workspace_key_prefix" in settings or "workspace_dir" in settings
+        return is_configured or any(module.uses_workspace for module in self.modules)
+
+    @property
+    def unset_variables(self) -> list[str]:
+        """The required input variables that have no value."""
+        required = [name for name, variable in self.module.variables.items() if "default" not in variable.settings]
+        return sorted(name for name in required if self._value(name, UNKNOWN) is UNKNOWN)
+
+    def is_assigned(self, name: str) -> bool:
+        """Return whether a variable file or the spec certainly gives an input variable its value."""
+        return UNKNOWN not in options(self._variables.value(name, UNKNOWN))
+
+    @property
+    def state(self) -> str | None:
+        """The name by which other units refer to this state, as in their `remote_states`.
+
+        That is its location, `backend_state`. But Terragrunt's `dependency` blocks refer to a directory, so
+        `nyl discover` overrides this property for Terragrunt units, with a name such as `Terragrunt unit live/app`.
+        """
+        return self.backend_state
+
+    @property
+    def backend_state(self) -> str | None:
+        """The state's location, such as `Terraform state s3(bucket=b, key=k)`, or None if it is unknown."""
+        return self._state_name(self.backend_type or "local", self.backend_settings, self._variables.workspace)
+
+    @property
+    def keeps_state_in_checkout(self) -> bool:
+        """Whether the state is a file with a relative path."""
+        return self.state is not None and CLONE in self.state
+
+    def ignored_paths(self, worktree: Path) -> list[str]:
+        """Return the paths that the modules read, but that Git ignores and no `spec.prepare` provides."""
+        from nyl.units.terraform.analysis.ignored_paths import ignored_paths
+
+        if "prepare" in self._spec:
+            return []
+        if not self.module.files:
+            # Terragrunt's `source` has no committed files. Count the directory as read, to report it if Git ignores it.
+            self._file_reads.needed.add(self.module.directory)
+        scopes = _with_children(self._scope, skips_unused=True)
+        blocks = [(scope, each) for scope in scopes for each in scope.module.blocks if _may_have_instances(scope, each)]
+        return ignored_paths(blocks, self._file_reads, worktree)
+
+    def unprepared_archives(self) -> Iterator[Location]:
+        """Yield the `archive_file` blocks that pack a directory, unless the unit has a `spec.prepare`."""
+        if "prepare" in self._spec:
+            return
+        for scope in _with_children(self._scope, skips_unused=True):
+            for block in scope.module.blocks:
+                packs_directory = block.labels[:1] == ("archive_file",) and "source_dir" in block.attributes
+                if packs_directory and _may_have_instances(scope, block):
+                    yield block.location
+
+    def remote_states(self) -> Iterator[tuple[str, Location, str | None]]:
+        """Yield each data source that reads a state: its address, its position, and that state's name if known."""
+        for scope in _with_children(self._scope, skips_unused=True):
+            for block in scope.module.of_type("data"):
+                is_remote_state = block.labels[:1] in (("terraform_remote_state",), ("tfe_outputs",))
+                if is_remote_state and _may_have_instances(scope, block):
+                    address = ".".join(("data", *block.labels))
+                    # A frame has an expression's file and loop variables. With `for_each`, each element gets one.
+                    file_frame = Frame(files=(block.location.file,))
+                    for frame in scope.instances(block, file_frame):
+                        yield address, block.location, self._state_read_by(block, scope, frame)
+
+    def _state_read_by(self, block: HclBlock, scope: Scope, frame: Frame) -> str | None:
+        arguments = {name: scope.evaluate(expression, frame) for name, expression in block.attributes.items()}
+        workspace = arguments.get("workspace") or "default"
+        if block.labels[0] == "tfe_outputs":
+            return self._state_name("cloud", arguments, workspace)
+        return self._state_name(arguments.get("backend"), arguments.get("config", {}), workspace)
+
+    def _state_name(self, backend: Value, settings: Value, workspace: Value) -> str | None:
+        """Format a state's location as in `backend_state`. Return None unless it is fully known."""
+        if not (is_known(backend) and is_known(workspace) and isinstance(settings, Mapping)):
+            return None
+        if backend == "local":
+            path = self._file_reads.absolute(_local_path(settings, workspace))
+            name = state_name(backend, {"path": posixpath.join("/", path)}) if is_known(path) else None
+        else:
+            name = state_name(backend, settings, workspace)
+        return name if is_known(name) else None
+
+
+def _with_children(scope: Scope, *, skips_unused: bool = False) -> Iterator[Scope]:
+    """Yield a module's scope and those of the local modules under it.
+
+    `skips_unused` omits the calls with `count = 0` or an empty `for_each`.
+    """
+    yield scope
+    for call in scope.module.of_type("module"):
+        if skips_unused and not _may_have_instances(scope, call):
+            continue
+        for child in scope.children(call):
+            yield from _with_children(child, skips_unused=skips_unused)
+
+
+def _may_have_instances(scope: Scope, block: HclBlock) -> bool:
+    """Return False if a block certainly has `count = 0` or an empty `for_each`."""
+    return scope.attribute(block, "count") != 0 and scope.attribute(block, "for_each") not in ({}, [])
+
+
+def _local_path(settings: Mapping[str, Any], workspace: str) -> str:
+    """Return the path of the `local` backend's state file."""
+    if workspace == "default":
+        return text(settings.get("path", "terraform.tfstate"))
+    return f"{text(settings.get('workspace_dir', 'terraform.tfstate.d'))}/{workspace}/terraform.tfstate"
+
+
+class WrappedModule(RootModule):
+    """The local module of the Terragrunt unit in `directory`, with the inputs and backend that Terragrunt gives it.
+
+    `config.blocks(TYPE...)` returns the matching blocks of `terragrunt.hcl` and its includes, or their top level if no
+    type is passed. Each comes with a function `get` that evaluates one of its attributes.
+    """
+
+    def __init__(
+        self,
+        tree: SourceTree,
+        directory: str,
+        program: str,
+        spec: Mapping[str, Any],
+        folder: str = "",
+        project_tree: SourceTree | None = None,
+    ) -> None:
+        get_env = RootVariables(spec, var_files=()).environment  # looks up a variable in `spec.env`
+        self.config = TerragruntConfig(tree, directory, get_env).evaluate()
+        # The module is in `terraform.source`. If that is remote or unknown, the unit's directory takes its place.
+        local_paths = (source[len(f"{CLONE}/") :] for source in self.config.sources if _is_in_repository(source))
+        module_directory = tree.resolve(next(local_paths, directory)).path or directory
+        # Terragrunt copies the unit's files, such as `terraform.tfvars`, into the module.
+        self._copied_variables = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
+        super().__init__(tree, module_directory, program, spec, folder, project_tree)
+
+    @property
+    def is_readable(self) -> bool:
+        """False if Terragrunt's `source` is remote, or if only Terragrunt can determine it."""
+        return all(map(_is_in_repository, self.config.sources))
+
+    def _value(self, name: str, default: Value) -> Value:
+        """Return the value of an input variable. Each step receives the value so far, and may override it."""
+        value = default
+        if self.config.unread:  # a Terragrunt file that nyl cannot find or parse may set any input
+            value = either([value, ANY])
+        for _, get in self.config.blocks():  # the `inputs` of the includes, and then those of `terragrunt.hcl`
+            value = either(_terragrunt_input(inputs, name, value) for inputs in options(get("inputs") or {}))
+        if self._may_set_any_variable:
+            value = either([value, ANY])
+        value = self._copied_variables.value(name, value)
+        return super()._value(name, value)  # the module's own variable files, and the spec
+
+    def is_assigned(self, name: str) -> bool:
+        """Also count a variable file next to `terragrunt.hcl`, but not `inputs`, which `TF_VAR_x` can override."""
+        return super().is_assigned(name) or UNKNOWN not in options(self._copied_variables.value(name, UNKNOWN))
+
+    @cached_property
+    def _may_set_any_variable(self) -> bool:
+        """Whether `extra_arguments` or a generated variable file may set any variable."""
+        for _, get in self.config.blocks("terraform", "extra_arguments"):
+            if get("required_var_files") or get("optional_var_files"):
+                return True
+            names = list(get("env_vars")) if isinstance(get("env_vars"), dict) else []
+            words = (*strings(get("arguments")), *names)
+            if any(word.startswith(("-var", "TF_VAR_", ANY)) for word in words):
+                return True
+        return any(".tfvars" in path for _, get in self.config.blocks("generate") for path in strings(get("path")))
+
+    @property
+    def backend_state(self) -> str | None:
+        """The location of the state according to `remote_state`, a generated backend block, or the module."""
+        # Each backend is a type and its settings. `config.backend` is `remote_state`, with an empty type if unknown.
+        generated = (each for _, get in self.config.blocks("generate") for each in generated_backends(get("contents")))
+        for kind, settings in (self.config.backend, *generated):
+            if kind:
+                return self._state_name(kind, {**self.backend_settings, **settings}, self._variables.workspace)
+        return super().backend_state
+
+
+def _is_in_repository(source: str) -> bool:
+    return source.startswith(CLONE) and is_known(source)
+
+
+def _terragrunt_input(inputs: Value, name: str, default: Value) -> Value:
+    """Return the value that Terragrunt's `inputs` give a variable."""
+    if not isinstance(inputs, dict):
+        return ANY
+    are_names_known = all(map(is_known, inputs))
+    return inputs.get(name, default if are_names_known else ANY)
