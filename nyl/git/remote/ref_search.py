@@ -45,7 +45,7 @@ class WatchedRefs(Struct):
     listings: dict[tuple[str, ...], dict[str, str]] = {}
     """The results of `WatchingRemote.list_once`, by patterns."""
     confirms_sources: bool = False
-    """Whether the command checks its source commits again after reading the state. Only `nyl reconcile` does.
+    """Whether the command checks its source commits again after reading the state, as every reconcile does.
 
     It enables `include_recent_history`, and lets a shallow clone guess the name of the default branch.
     """
