@@ -1,16 +1,17 @@
-"""Evaluate a root module and the local modules that it calls, and collect the files that they can read.
+"""Find the files that a Terraform root module can read, so that editing one of them runs the unit again.
 
-`scan_root` finds the files that functions read, as in `file("policy.json")`, and those that arguments refer to, as in
-`source_dir = "../lambda"`. They become inputs of the unit, so that editing one runs the unit again. An input that nyl
-cannot track, such as a remote module on a branch, produces a warning.
+`scan_root` evaluates the module and the local modules that it calls, without running Terraform. It collects the
+results in a `FileReads`, named `reads` throughout:
 
-A `FileReads` collects the results while the expressions are evaluated:
+    file("policy.json")         Terraform reads this file, so it goes into `reads.required`.
+    source_dir = "../lambda"    The provider may read this directory, so its files go into `reads.possible`.
+    file(var.unknown)           This could read any file, so the line goes into `reads.unbounded`, for a warning.
 
-    file("policy.json")         adds the file to `reads.required`
-    source_dir = "../lambda"    may be a path, so `reads.mention` adds the files under it to `reads.possible`
-    file(var.unknown)           could read any file, so its location is added to `reads.unbounded`
+The required and possible files become part of the unit's execution key and checkout. An input that the key cannot
+cover, such as that third line or a remote module on a branch, produces a warning.
 
-In evaluated strings, `ANY` stands for unknown text, and `CLONE` for the absolute path of the repository root.
+A `Scope` evaluates the expressions in one call of a module. In the resulting strings, `ANY` stands for unknown text
+and `CLONE` for the absolute path of the repository root. `is_known` accepts only a string without `ANY`.
 """
 
 import posixpath
@@ -41,10 +42,11 @@ _REPOSITORY_PREFIXES = ("git::", "hg::", "git@", "github.com/", "bitbucket.org/"
 _REGISTRY = re.compile(r"([\w.:-]+/)?[\w-]+/[\w-]+/\w+(//.*)?")  # such as terraform-aws-modules/vpc/aws
 _FIXED_REF = re.compile(r"[0-9a-f]{7,64}|v?\d+|(.*\D)?\d+\.\d+(\.\d+)*([-+].*)?")
 """Commit ids and version tags. Telling other tags from branches would require contacting the remote."""
-_EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")
+_EXACT_VERSION = re.compile(r"\s*=?\s*v?\d[\w.+-]*\s*")  # such as "5.1.0" or "= 5.1.0"
 LOCAL_PATH_ARGUMENTS = ("source_dir", "source_file", "source_path")
+"""Arguments that are always taken for a path on the runner, so that an unknown value causes a warning."""
 LOCAL_FILES = (("local_file",), ("local_sensitive_file",))
-"""The first labels of the resources that write a file."""
+"""The resource types that write a file, each as the value of `block.labels[:1]`."""
 _CONSTANT_DATA = frozenset(
     {
         *("archive_file", "aws_iam_policy_document", "cloudinit_config", "google_iam_policy", "template_file"),
@@ -53,17 +55,23 @@ _CONSTANT_DATA = frozenset(
 )
 """Common data sources that only transform their arguments or describe the provider's session."""
 _WORD = re.compile(r"""[^\s"'`=;,:@|&<>()]+""")
+"""A possible path in a command line, such as `a.json` in `--config=a.json`."""
 
 
 def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables) -> DiscoveredInputs:
-    """Return a root module's inputs. `unused` has the declared files that the module certainly does not read.
+    """Return the files in `tree` that a root module can read, and warnings about inputs that nyl cannot track.
 
-    The `declared` files are all that `spec.files` selects, by default those in the module's directory. The `listed`
-    files come only from the entries that select no module, such as `policies/*.json`.
+    For a unit with `files: [app, policies/*.json]`, `request.declared` has the files of both entries. `request.listed`
+    has only the JSON files, because it leaves out the entries that select a module. Without `spec.files`, `declared`
+    has the files in the module's directory, and `listed` is empty.
+
+    The result's `unused` has the declared files that the module certainly does not read.
     """
     root = request.root
     declared = frozenset(request.declared)
     reads = FileReads(tree, root, request.program, frozenset(request.listed))
+    # These are read although no expression names them, such as `terraform.tfvars` and `.terraform-version`.
+    # `request.path` is `root` as the spec writes it. `add` records the symlinks on the way, and skips a missing file.
     automatic_files = (posixpath.join(root, ".terraform.lock.hcl"), *automatic_var_files(tree, root))
     for file in (request.path, *automatic_files, *version_files(tree, root, request.program)):
         reads.add(file)
@@ -74,35 +82,28 @@ def scan_root(tree: SourceTree, request: RootScan, variables: RecordingVariables
     try:
         scopes = list(_scan_module(scope, reads))
         unpinned = _moving_modules(scopes)
-    except RecursionError:
+    except RecursionError:  # The scan is incomplete, so the module could read any file.
         reads.unbounded.add(Location(root))
 
-    blocks = [block for loaded in reads.loaded.values() for block in loaded.blocks]
+    scanned_modules = reads.loaded.values()
+    blocks = [block for scanned in scanned_modules for block in scanned.blocks]
     program_blocks = [block.location for block in blocks if runs_program(block)]
     if program_blocks:
         _add_program_files(reads, declared)
-    if request.spec.get("prepare"):  # that command may download the modules
+    if request.spec.get("prepare"):  # That command may download the local modules that were not found.
         reads.missing_modules.clear()
 
     warnings = {*_module_warnings(unpinned), *_file_warnings(request, reads, program_blocks)}
-    has_syntax_errors = any(each.syntax_errors for each in reads.loaded.values())
-    may_read_any = bool(program_blocks or reads.unbounded or has_syntax_errors)
+    has_syntax_errors = any(scanned.syntax_errors for scanned in scanned_modules)
+    may_read_any_file = bool(program_blocks or reads.unbounded or has_syntax_errors)
     return DiscoveredInputs(
-        frozenset(reads.required),
-        frozenset(reads.possible),
+        required=frozenset(reads.required),
+        possible=frozenset(reads.possible),
         warnings=tuple(sorted(warnings, key=lambda warning: (warning.location, warning.message))),
-        unused=frozenset() if may_read_any else declared - reads.required - reads.possible,
+        unused=frozenset() if may_read_any_file else declared - reads.required - reads.possible,
+        # Whether the plan can change although the commit stays the same.
         has_outside_inputs=any(map(_reads_changing_data, blocks)) or bool(unpinned),
     )
-
-
-def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
-    if program_blocks and not request.spec.get("files"):
-        yield from _built_archive_warnings(reads)
-    if request.spec["checkout"] == "files":
-        yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
-    lists_other_files = not reads.required.issuperset(request.listed)
-    yield from path_warnings(reads, lists_data=lists_other_files)
 
 
 def _workspace(module: Module, variables: RecordingVariables) -> Value:
@@ -111,8 +112,129 @@ def _workspace(module: Module, variables: RecordingVariables) -> Value:
     return either([variables.workspace(), ANY]) if can_rename else variables.workspace()
 
 
+def _scan_module(scope: Scope, reads: FileReads) -> Iterator[Scope]:
+    """Evaluate the expressions of a module and of the local modules that it calls, and yield their scopes."""
+    yield scope
+    for block in scope.module.blocks:
+        local_modules = scope.children(block) if block.type == "module" else []
+        for child in local_modules:
+            yield from _scan_module(child, reads)
+        # Evaluating an argument records the files that its functions read, so every block is evaluated.
+        arguments = list(block_arguments(scope, block, Frame(files=(block.location.file,))))
+        # A directory in a value that is only passed on, such as a local value, is not necessarily read in full.
+        only_passes_values = bool(local_modules) or block.type in ("locals", "output", "variable", "terraform")
+        if not only_passes_values:
+            _scan_arguments(block, arguments, reads)
+
+
+def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tuple[str, Value]]:
+    """Evaluate the arguments of every instance of a block and of its nested blocks.
+
+    A `Frame` has an expression's file and loop variables. With `for_each`, each instance gets one that defines `each`.
+    """
+    for frame in scope.instances(block, outer):
+        for name, expression in block.attributes.items():
+            is_loop = name == "for_each" and block.type != "locals"  # `scope.instances` has evaluated it
+            if not is_loop:
+                yield name, scope.evaluate(expression, frame)
+        for nested in block.blocks:
+            yield from block_arguments(scope, nested, frame)
+
+
+def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: FileReads) -> None:
+    """Add the files that a block's arguments may refer to. Lists and maps are searched at any depth."""
+    pending = [(name, value) for name, value in arguments if not _is_written_file_or_module_source(block, name)]
+    seen = set()  # the instances of a block share most of their values
+    while pending:
+        name, value = pending.pop()
+        identity = (name, value if isinstance(value, str) else id(value))
+        if name in _UNREAD_ARGUMENTS or identity in seen:
+            continue
+        seen.add(identity)
+        if isinstance(value, Choice):  # one of several values, as from `var.unknown ? "a.sh" : "b.sh"`
+            pending += [(name, option) for option in value.options]
+        elif isinstance(value, list | dict):
+            for key, item in elements(value):
+                # A map's key acts as an argument's name. A list has indexes, and a set maps each item to itself.
+                is_map_key = is_known(key) and key != item
+                pending.append((key if is_map_key else name, item))
+        elif isinstance(value, str):
+            _scan_string(block, name, value, reads)
+
+
+def _is_written_file_or_module_source(block: HclBlock, argument: str) -> bool:
+    if block.type == "resource" and block.labels[:1] in LOCAL_FILES:
+        return argument in ("filename", "content")
+    return block.type == "module" and argument == "source"
+
+
+def _scan_string(block: HclBlock, argument: str, value: str, reads: FileReads) -> None:
+    """Add to `reads.possible` the files and directories that one string in an argument may refer to."""
+    if argument in LOCAL_PATH_ARGUMENTS:
+        if value.startswith(ANY):
+            reads.unbounded.add(block.location)
+        elif _is_archive(block):
+            reads.archived.add((block.location, value))  # `_built_archive_warnings` checks that Git has this path
+    for path in _possible_paths(argument, value):
+        # `cd ../shared` in a command, or "../${var.unknown}", can match far more files than are read. If the user has
+        # listed some of the matches in `spec.files`, `narrow` adds only those.
+        may_match_too_much = argument in _COMMAND_ARGUMENTS or ANY in path
+        reads.mention(path, narrow=may_match_too_much)
+
+
+def _is_archive(block: HclBlock) -> bool:
+    return block.type in ("data", "resource") and block.labels[:1] == ("archive_file",)
+
+
+def _possible_paths(argument: str, value: str) -> list[str]:
+    """Return the strings that may be paths: the whole value and its words, such as `./run.sh` in `bash ./run.sh`.
+
+    Provider schemas are unavailable, so the argument's name and the value have to identify a path.
+    """
+    expects_path = _expects_path(argument)
+    if not expects_path and "/" not in value:
+        return []
+    candidates = (value, *_WORD.findall(value.replace("file://", " ")))
+    words = {word.replace("*", ANY) for word in candidates if word and "\n" not in word}
+    if expects_path:
+        return list(words)
+    # In other arguments, a bare "../" is more likely to be data, such as a firewall rule.
+    return [word for word in words if "/" in word and word.strip(f"./{ANY}")]
+
+
+@cache
+def _expects_path(argument: str) -> bool:
+    """Return whether an argument's name suggests that its value is a path."""
+    return argument in _COMMAND_ARGUMENTS or _PATH_ARGUMENT.search(argument) is not None
+
+
+def runs_program(block: HclBlock) -> bool:
+    """Return whether a block runs a program on the runner."""
+    address = (block.type, *block.labels[:1])
+    return address in (("provisioner", "local-exec"), ("data", "external")) or any(map(runs_program, block.blocks))
+
+
+def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
+    """Add the files that a script is likely to open.
+
+    These are the targets of the symlinks among the `declared` files. If a module outside those files runs a program,
+    such as `../modules/build`, its whole directory is added too.
+    """
+    for path in declared:
+        if reads.tree.mode(path) == SYMLINK:
+            reads.mention(f"{CLONE}/{path}", narrow=True)
+    for module in reads.loaded.values():
+        if declared.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
+            reads.mention(f"{CLONE}/{module.directory}")
+
+
+def _reads_changing_data(block: HclBlock) -> bool:
+    """Return whether a block is a data source, such as `terraform_remote_state`, that a deployment can change."""
+    return block.type == "data" and _CONSTANT_DATA.isdisjoint(block.labels[:1])
+
+
 def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
-    """Return the calls of unpinned remote modules, by name. Their source can *move*, like a branch."""
+    """Return the name and location of each `module` block whose source is unpinned, according to `can_move`."""
     unpinned: dict[str, Location] = {}
     for scope in scopes:
         for call in scope.module.of_type("module"):
@@ -123,9 +245,22 @@ def _moving_modules(scopes: Sequence[Scope]) -> dict[str, Location]:
     return unpinned
 
 
-def _reads_changing_data(block: HclBlock) -> bool:
-    """Return whether a block is a data source, such as `terraform_remote_state`, that a deployment can change."""
-    return block.type == "data" and _CONSTANT_DATA.isdisjoint(block.labels[:1])
+def can_move(source: object, version: object) -> bool:
+    """Return whether a remote module is unpinned, so that the same `source` can lead to different code later.
+
+    Examples are a repository with `?ref=main`, and a registry module with `version = "~> 5.0"`.
+    """
+    if not is_known(source) or is_local_source(source):
+        return False
+    if source.startswith(_REPOSITORY_PREFIXES):
+        # Keep the `+` of a tag such as `v1.0+build`, which `parse_qs` would turn into a space.
+        query = parse_qs(source.partition("?")[2].replace("+", "%2B"))
+        ref = (query.get("ref") or query.get("rev") or [""])[0]
+        is_pinned = ref.startswith(("tags/", "refs/tags/")) or _FIXED_REF.fullmatch(ref)
+        return not is_pinned
+    if _REGISTRY.fullmatch(source) and is_known(version):
+        return not _EXACT_VERSION.fullmatch(version)
+    return False
 
 
 def _module_warnings(unpinned: Mapping[str, Location]) -> Iterator[Diagnostic]:
@@ -138,125 +273,21 @@ def _module_warnings(unpinned: Mapping[str, Location]) -> Iterator[Diagnostic]:
 
 
 def _summary(problem: str, blocks: Mapping[str, Location], fix: str) -> Diagnostic:
+    """Return one warning that names several blocks, at the location of the first."""
     names = list(blocks)
     more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     return untracked_warning(blocks[names[0]], f"{problem}: {', '.join(names[:_MAX_NAMES])}{more}.", fix)
 
 
-def untracked_warning(location: Location, problem: str, fix: str) -> Diagnostic:
-    """Report an input that the execution key does not cover."""
-    return Diagnostic(Code.INPUT_UNTRACKED, f"{location}: {problem}", fix, Severity.WARNING, location=location)
-
-
-def can_move(source: object, version: object) -> bool:
-    """Return whether a remote module is unpinned, as with `?ref=main` or `version = "~> 5.0"`."""
-    if not is_known(source) or is_local_source(source):
-        return False
-    if source.startswith(_REPOSITORY_PREFIXES):
-        query = parse_qs(source.partition("?")[2].replace("+", "%2B"))
-        ref = (query.get("ref") or query.get("rev") or [""])[0]
-        return not (ref.startswith(("tags/", "refs/tags/")) or _FIXED_REF.fullmatch(ref))
-    return bool(_REGISTRY.fullmatch(source)) and is_known(version) and not _EXACT_VERSION.fullmatch(version)
-
-
-def _scan_module(scope: Scope, reads: FileReads) -> Iterator[Scope]:
-    """Evaluate the expressions of a module and of the local modules that it calls, and yield their scopes."""
-    yield scope
-    for block in scope.module.blocks:
-        children = scope.children(block) if block.type == "module" else []
-        for child in children:
-            yield from _scan_module(child, reads)
-        # Evaluating an argument records the files that its functions read, so every block is evaluated.
-        arguments = list(block_arguments(scope, block, Frame((block.location.file,))))
-        # A directory in a value that is only passed on, such as a local value, is not necessarily read in full.
-        only_passes_values = bool(children) or block.type in ("locals", "output", "variable", "terraform")
-        if not only_passes_values:
-            _scan_arguments(block, arguments, reads)
-
-
-def block_arguments(scope: Scope, block: HclBlock, outer: Frame) -> Iterator[tuple[str, Value]]:
-    """Evaluate the arguments of every instance of a block and of its nested blocks."""
-    for frame in scope.instances(block, outer):
-        for name, expression in block.attributes.items():
-            if name != "for_each" or block.type == "locals":
-                yield name, scope.evaluate(expression, frame)
-        for nested in block.blocks:
-            yield from block_arguments(scope, nested, frame)
-
-
-def _scan_arguments(block: HclBlock, arguments: list[tuple[str, Value]], reads: FileReads) -> None:
-    """Find paths in arguments. Provider schemas are unavailable, so names and values have to identify them."""
-    pending = [(name, value) for name, value in arguments if not _is_written_file_or_module_source(block, name)]
-    seen = set()  # the instances of a block share most of their values
-    while pending:
-        name, value = pending.pop()
-        identity = (name, value if isinstance(value, str) else id(value))
-        if name in _UNREAD_ARGUMENTS or identity in seen:
-            continue
-        seen.add(identity)
-        if isinstance(value, Choice):
-            pending += [(name, option) for option in value.options]
-        elif isinstance(value, list | dict):
-            for key, item in elements(value):
-                # A map's key acts as an argument's name. A list has indexes, and a set maps each item to itself.
-                is_map_key = is_known(key) and key != item
-                pending.append((key if is_map_key else name, item))
-        elif isinstance(value, str):
-            if name in LOCAL_PATH_ARGUMENTS and value.startswith(ANY):
-                reads.unbounded.add(block.location)
-            elif name in LOCAL_PATH_ARGUMENTS and _is_archive(block):
-                reads.archived.add((block.location, value))  # for `_built_archive_warnings`
-            for path in _paths(name, value):
-                # With `narrow`, only the `listed` files among the matches are added, if there are any.
-                reads.mention(path, narrow=name in _COMMAND_ARGUMENTS or ANY in path)
-
-
-def _is_archive(block: HclBlock) -> bool:
-    return block.type in ("data", "resource") and block.labels[:1] == ("archive_file",)
-
-
-def _is_written_file_or_module_source(block: HclBlock, argument: str) -> bool:
-    if block.type == "resource" and block.labels[:1] in LOCAL_FILES:
-        return argument in ("filename", "content")
-    return block.type == "module" and argument == "source"
-
-
-@cache
-def _expects_path(argument: str) -> bool:
-    """Return whether an argument's name suggests that its value is a path."""
-    return argument in _COMMAND_ARGUMENTS or _PATH_ARGUMENT.search(argument) is not None
-
-
-def _paths(argument: str, value: str) -> list[str]:
-    """Return the strings that may be paths: the whole value and its words, such as `./run.sh` in `bash ./run.sh`."""
-    expects_path = _expects_path(argument)
-    if not expects_path and "/" not in value:
-        return []
-    candidates = (value, *_WORD.findall(value.replace("file://", " ")))
-    words = {word.replace("*", ANY) for word in candidates if word and "\n" not in word}
-    if expects_path:
-        return list(words)
-    # In other arguments, a bare "../" is more likely to be data, such as a firewall rule.
-    return [word for word in words if "/" in word and word.strip(f"./{ANY}")]
-
-
-def runs_program(block: HclBlock) -> bool:
-    """Return whether a block runs a program on the runner."""
-    address = (block.type, *block.labels[:1])
-    return address in (("provisioner", "local-exec"), ("data", "external")) or any(map(runs_program, block.blocks))
-
-
-def _add_program_files(reads: FileReads, declared: frozenset[str]) -> None:
-    """Add the files that a script is likely to open.
-
-    These are the targets of the unit's symlinks, and the whole directory of each undeclared module that runs a program.
-    """
-    for path in declared:
-        if reads.tree.mode(path) == SYMLINK:
-            reads.mention(f"{CLONE}/{path}", narrow=True)
-    for module in reads.loaded.values():
-        if declared.isdisjoint(module.files) and any(map(runs_program, module.blocks)):
-            reads.mention(f"{CLONE}/{module.directory}")
+def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence[Location]) -> Iterator[Diagnostic]:
+    """Report the files that the execution key or the checkout may lack. `program_blocks` run a local program."""
+    if program_blocks and not request.spec.get("files"):
+        yield from _built_archive_warnings(reads)
+    if request.spec["checkout"] == "files":
+        yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
+    # A listed file that the scan did not find itself is presumably one that an unknown path refers to.
+    lists_other_files = not reads.required.issuperset(request.listed)
+    yield from path_warnings(reads, lists_data=lists_other_files)
 
 
 def _built_archive_warnings(reads: FileReads) -> Iterator[Diagnostic]:
@@ -296,3 +327,8 @@ def path_warnings(reads: FileReads, *, lists_data: bool) -> Iterator[Diagnostic]
     for location in reads.missing_modules:
         fix = "correct `source`, commit the module, or download it with `spec.prepare`"
         yield untracked_warning(location, "The local module was not found.", fix)
+
+
+def untracked_warning(location: Location, problem: str, fix: str) -> Diagnostic:
+    """Report an input that the execution key does not cover."""
+    return Diagnostic(Code.INPUT_UNTRACKED, f"{location}: {problem}", fix, Severity.WARNING, location=location)

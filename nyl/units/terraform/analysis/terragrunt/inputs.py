@@ -1,12 +1,14 @@
 """Find the files that a Terragrunt unit reads, which go into its execution key and its checkout.
 
-Suppose that `live/app/terragrunt.hcl` includes `root.hcl`, and sets `terraform.source` to `../../modules/app`:
+Suppose that `live/app/terragrunt.hcl` includes `root.hcl`, sets `terraform.source` to `../../modules/app`, and has a
+`generate` block that writes `module "tags" { source = "../tags" }` into that module. Then the unit reads:
 
-1. `_read_config` finds both `.hcl` files. `config.reads` collects the files, and the paths that cannot be resolved.
-2. `_injected_module_sources` finds any `module` blocks that Terragrunt generates in or copies into `modules/app`.
-3. `_add_source_modules` finds `modules/app`. It is analyzed like a Terraform unit, as are the modules from step 2.
+1. Its configuration: both `.hcl` files, and the files that they refer to (`_read_config`).
+2. `modules/app` and `modules/tags`, each of which is analyzed like a Terraform unit (`_module_inputs`).
 
-In the result, `required` has the files that the unit reads, and `possible` those that it may read.
+`config.reads` collects the files of step 1: `required` has those that the unit reads, and `possible` those that it may
+read. It also records the paths that cannot be resolved, which `_warnings` reports.
+
 In an evaluated path, `CLONE` stands for the repository root, and `ANY` for text that nyl cannot determine.
 """
 
@@ -28,55 +30,87 @@ from nyl.units.terraform.analysis.values import ANY, CLONE
 
 # Captures `../vpc` in `module "vpc" { source = "../vpc" }`.
 _LOCAL_MODULE_SOURCE = re.compile(r'\bmodule\b[^{\n]*\{.*?\bsource"?\s*[=:]\s*"(\.\.?/[^"]*)"', re.DOTALL)
+# Matches anywhere in a path, so that `main.tf.json` and `main.tftpl` count too.
+_TERRAFORM_OR_TEMPLATE = re.compile(r"\.(tf|tofu|tpl|tmpl)")
 _DATA_SOURCE = re.compile(r'^\s*data\s+"', re.MULTILINE)
 
 
 def discover_terragrunt_inputs(
     spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
 ) -> DiscoveredInputs:
-    """Analyze the Terragrunt unit in `source`, and its module if that is in the same repository."""
+    """Analyze the Terragrunt unit in `source`, and its local module. `project` has the files in `spec.varFiles`."""
     tree = source.tree
     directory = tree.resolve(source.locate(spec["source"]["path"])).path
     if directory is None:
         return DiscoveredInputs()
     config = _read_config(tree, directory, spec, program)
-    # Do this before `_add_source_modules` adds the module's own files to `config.reads`. `analyze` searches those.
-    injected_sources = _injected_module_sources(config)
-    location = Location(config.path)
-
-    def analyze(module_directory: str) -> DiscoveredInputs:
-        return discover_inputs(_module_spec(spec, module_directory), program, source, project)
-
-    # An injected source may be a generated directory. In `config.reads`, it would cause a missing-module warning.
-    unreported_reads = FileReads(tree, directory, program)
-    modules: list[DiscoveredInputs] = []
-    for root in _add_source_modules(config, spec):
-        root_inputs = analyze(root.directory)
-        modules.append(root_inputs)
-        for injected in injected_sources:
-            for called in unreported_reads.modules(root.directory, injected, location):
-                if not root_inputs.required.issuperset(called.files):  # otherwise the root's analysis covers it
-                    modules.append(analyze(called.directory))
-
+    modules = _module_inputs(config, spec, program, source, project)
     warnings = set(_warnings(config, spec)).union(*(module.warnings for module in modules))
     return DiscoveredInputs(
         required=frozenset(config.reads.required).union(*(module.required for module in modules)),
         possible=frozenset(config.reads.possible).union(*(module.possible for module in modules)),
         warnings=tuple(sorted(warnings, key=lambda warning: (str(warning.location), warning.message))),
         has_outside_inputs=_has_outside_inputs(config) or any(module.has_outside_inputs for module in modules),
-        exclusion=find_exclusion(config),
+        exclusion=find_exclusion(config),  # why `terragrunt run --all` would skip the unit, which nyl then holds
     )
 
 
 def _read_config(tree: SourceTree, directory: str, spec: Mapping[str, Any], program: str) -> TerragruntConfig:
     """Evaluate the configuration. Its `reads` has the unit's own files, but not yet those of its module."""
-    config = TerragruntConfig(tree, directory, RootVariables(spec, ()).environment).evaluate()
-    config.add_mentioned_files()
+    get_env = RootVariables(spec, var_files=()).environment  # looks up a variable in `spec.env`
+    config = TerragruntConfig(tree, directory, get_env).evaluate()
+    config.add_mentioned_files()  # such as the script of a hook
     # Terragrunt copies the unit's files into the module, even if `spec.files` omits them.
     copied = (path for path in tree.files(directory, recursive=False) if not path.endswith(".md"))
-    for path in (*copied, *version_files(tree, directory, program), *version_files(tree, directory, "terragrunt")):
+    versions = (*version_files(tree, directory, program), *version_files(tree, directory, "terragrunt"))
+    for path in (*copied, *versions):
         config.reads.add(path)
     return config
+
+
+def _module_inputs(
+    config: TerragruntConfig, spec: Mapping[str, Any], program: str, source: DeclaredSource, project: DeclaredSource
+) -> list[DiscoveredInputs]:
+    """Analyze the module in `terraform.source`, and those in the `module` blocks that Terragrunt adds to it."""
+
+    def analyze(module: Module) -> DiscoveredInputs:
+        return discover_inputs(_module_spec(spec, module.directory), program, source, project)
+
+    # The order matters. The first call searches the files in `config.reads`, and the second adds the module's own files
+    # to them. Those need no search, because `analyze` follows their `module` blocks.
+    added_sources = _sources_of_added_blocks(config)
+    roots = _add_source_modules(config, spec)
+
+    # An added block may call a generated directory. `config.reads` would report that as a missing module, so these
+    # modules are looked up with a separate `FileReads`, whose records are discarded.
+    finder = FileReads(source.tree, config.directory, program)
+    inputs: list[DiscoveredInputs] = []
+    for root in roots:
+        root_inputs = analyze(root)
+        inputs.append(root_inputs)
+        for added_source in added_sources:
+            for called in finder.modules(caller=root.directory, source=added_source, location=Location(config.path)):
+                is_analyzed_with_root = root_inputs.required.issuperset(called.files)
+                if not is_analyzed_with_root:
+                    inputs.append(analyze(called))
+    return inputs
+
+
+def _sources_of_added_blocks(config: TerragruntConfig) -> set[str]:
+    """Return the local `source` of each `module` block in the text that Terragrunt may generate or copy."""
+
+    def sources(content: bytes) -> list[str]:
+        return _LOCAL_MODULE_SOURCE.findall(content.decode(errors="replace"))
+
+    paths = (path for path in config.reads.required if _TERRAFORM_OR_TEMPLATE.search(path))
+    # `parse` calls `sources` with each file's content. It caches the results on disk, under the name given here.
+    sources_by_file = config.reads.tree.parse("terragrunt-module-calls/1", paths, sources)
+    generated_sources = map(_LOCAL_MODULE_SOURCE.findall, _generated_texts(config))
+    return set[str]().union(*sources_by_file.values(), *generated_sources)
+
+
+def _generated_texts(config: TerragruntConfig) -> Iterator[str]:
+    return (text for _, get in config.blocks("generate") for text in strings(get("contents")))
 
 
 def _add_source_modules(config: TerragruntConfig, spec: Mapping[str, Any]) -> list[Module]:
@@ -85,7 +119,7 @@ def _add_source_modules(config: TerragruntConfig, spec: Mapping[str, Any]) -> li
     modules = []
     for path in config.sources:
         if path.startswith(ANY):
-            config.reads.unbounded.add(location)  # The path could refer to any file.
+            config.reads.unbounded.add(location)  # This causes the warning that the path is unknown.
         elif path.startswith(CLONE):
             from_root = path[len(f"{CLONE}/") :]
             modules += config.reads.modules(caller="", source=f"./{from_root}", location=location)
@@ -95,54 +129,54 @@ def _add_source_modules(config: TerragruntConfig, spec: Mapping[str, Any]) -> li
     return modules
 
 
+def _module_spec(spec: Mapping[str, Any], directory: str) -> Mapping[str, Any]:
+    """Return the spec of a Terraform unit that runs the module in `directory` directly.
+
+    Terragrunt passes its inputs as `TF_VAR_*`. The analysis assumes that a variable in `env.optional` can have any
+    value, so it does not rely on the module's defaults.
+    """
+    return {**spec, "source": {"path": f"/{directory}"}, "env": {"optional": ["TF_*"]}}
+
+
 def _has_outside_inputs(config: TerragruntConfig) -> bool:
     """Return whether the plan depends on data outside the commit, such as a command's output or an unpinned module."""
+    # A `dependency` block has a name, and reads outputs. An entry of `dependencies` has none, and only sets the order.
     reads_outputs = any(each.name and each.is_enabled for each in config.dependencies)
     generates_data = any(map(_DATA_SOURCE.search, _generated_texts(config)))
     return bool(config.commands) or reads_outputs or generates_data or _has_unpinned_source(config)
 
 
 def _has_unpinned_source(config: TerragruntConfig) -> bool:
-    return any(can_move(source, "") for source in config.sources if not source.startswith(CLONE))
-
-
-def _generated_texts(config: TerragruntConfig) -> Iterator[str]:
-    return (text for _, get in config.blocks("generate") for text in strings(get("contents")))
-
-
-def _injected_module_sources(config: TerragruntConfig) -> set[str]:
-    """Return the local `source` of each `module` block in the text that Terragrunt may generate or copy."""
-
-    def sources(content: bytes) -> list[str]:
-        return _LOCAL_MODULE_SOURCE.findall(content.decode(errors="replace"))
-
-    # The pattern also matches inside a name, as in `main.tf.json`. `parse` caches its results under the given key.
-    paths = (path for path in config.reads.required if re.search(r"\.(tf|tofu|tpl|tmpl)", path))
-    files = config.reads.tree.parse("terragrunt-module-calls/1", paths, sources)
-    return set[str]().union(*files.values(), *map(_LOCAL_MODULE_SOURCE.findall, _generated_texts(config)))
-
-
-def _module_spec(spec: Mapping[str, Any], directory: str) -> Mapping[str, Any]:
-    """Describe the module as a root module whose variables Terragrunt may set to any value, through `TF_VAR_*`."""
-    return {**spec, "source": {"path": f"/{directory}"}, "env": {"optional": ["TF_*"]}}
+    """Return whether `terraform.source` is remote and can lead to different code later, as with `?ref=main`."""
+    return any(can_move(source, version="") for source in config.sources if not source.startswith(CLONE))
 
 
 def _warnings(config: TerragruntConfig, spec: Mapping[str, Any]) -> Iterator[Diagnostic]:
+    """Report the inputs of the configuration that the execution key does not cover."""
+    # If the user lists files in `spec.files`, assume that they include the ones that nyl cannot determine.
     yield from path_warnings(config.reads, lists_data="files" in spec)
     if "files" not in spec:
-        for location in config.syntax_errors:
-            yield untracked_warning(location, "The file cannot be parsed, so its inputs are unknown.", "fix the syntax")
-        fix = "list the unit's directory and the other files that it reads in `spec.files`"
-        last_to_first = sorted(config.commands, reverse=True)
-        first_command_by_file = {location.file: location for location in last_to_first}
-        for location in first_command_by_file.values():
-            yield untracked_warning(location, "nyl cannot determine which files `run_cmd` reads.", fix)
-        # `unread` has the invalid files and unknown paths. Skip those that already have a warning from above.
-        for location in config.unread - config.reads.unbounded - config.syntax_errors:
-            yield untracked_warning(location, "nyl cannot determine which files this configuration reads.", fix)
+        yield from _unknown_file_warnings(config)
+    # For example, the backend's key uses `get_env("STAGE")`, and the unit receives `STAGE` from the runner.
     for name in passed_state_variables(config, spec):
         problem = f"{name} selects the state, but the unit does not run again when it changes."
         yield untracked_warning(Location(config.path), problem, SET_VALUE)
     if _has_unpinned_source(config):
         problem = "The unit does not run again when its unpinned `source` changes."
         yield untracked_warning(Location(config.path), problem, "set `?ref=` to a commit id or version tag")
+
+
+def _unknown_file_warnings(config: TerragruntConfig) -> Iterator[Diagnostic]:
+    for location in config.syntax_errors:
+        yield untracked_warning(location, "The file cannot be parsed, so its inputs are unknown.", "fix the syntax")
+    fix = "list the unit's directory and the other files that it reads in `spec.files`"
+    first_command_by_file: dict[str, Location] = {}
+    for location in sorted(config.commands):
+        first_command_by_file.setdefault(location.file, location)
+    for location in first_command_by_file.values():
+        yield untracked_warning(location, "nyl cannot determine which files `run_cmd` reads.", fix)
+    # `unread` has the Terragrunt files that nyl cannot parse, and the includes and reads of one with an unknown path.
+    # `path_warnings` has already reported the paths that could refer to any file, which are in `unbounded`.
+    already_reported = config.reads.unbounded | config.syntax_errors
+    for location in config.unread - already_reported:
+        yield untracked_warning(location, "nyl cannot determine which files this configuration reads.", fix)
