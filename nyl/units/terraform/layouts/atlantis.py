@@ -1,11 +1,19 @@
 """Read the projects of `atlantis.yaml`, so that `nyl discover` can generate units that pass the same arguments.
 
-An Atlantis *project* is a module's directory with a *workflow*, the steps that plan and apply it. For a project with
-`dir: app`, the step `plan: {extra_args: [-var-file=prod.tfvars]}` gives a deployment whose `var_files` has
-`app/prod.tfvars`.
+    projects:
+      - {dir: app, workspace: prod, workflow: custom}
+    workflows:
+      custom:
+        plan:
+          steps:
+            - run: ./fetch-secrets.sh
+            - init
+            - plan: {extra_args: [-var-file=$WORKSPACE.tfvars]}
 
-`_deployment` passes each step to `_Arguments`, which parses its commands without running them. What it cannot
-translate, such as `run: ./fetch-secrets.sh`, becomes a question for the user in `_problems`.
+Here, a *project* is Atlantis's term: a module's directory, with the *workflow* that plans and applies it. For this one,
+`read_projects` yields a `RootDeployment` (one way to apply a root module) with the workspace `prod` and the variable
+file `app/prod.tfvars`. Steps are parsed and never run, so the effect of `./fetch-secrets.sh` is unknown. The deployment
+therefore has a `question`: a problem that disables the generated unit until the user has reviewed it.
 """
 
 import posixpath
@@ -21,48 +29,42 @@ from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeploym
 from nyl.units.terraform.review import AdoptionProblem
 
 FILE_NAMES = ("atlantis.yaml", "atlantis.yml")
-_EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")
-_VALID_WORKSPACE = re.compile(r"(?!-|\.+$)[A-Za-z0-9._~&+=:@-]+")
-_SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")
-_ALLOWED_VARIABLE_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")
-"""Matches the `env` names that are copied to the unit: none with `NYL_` or `TF_` in front, except `TF_VAR_`."""
+_UNIT_KINDS = {"opentofu": "OpenTofu", "terraform": "Terraform"}
+_EXACT_VERSION = re.compile(r"\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?")  # `1.9.0` or `1.9.0-rc1`, but not `~> 1.9`
+_VALID_WORKSPACE = re.compile(r"(?!-|\.+$)[A-Za-z0-9._~&+=:@-]+")  # `prod-eu`, but not `-x`, `..` or `$ENV`
+_SHELL_VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+))")  # `${NAME}` or `$NAME`
+_ALLOWED_ENV_NAME = re.compile(r"(?!NYL_|TF_(?!VAR_))[A-Za-z_]\w*")  # no `NYL_*` or `TF_*`, except `TF_VAR_*`
 _TERRAFORM_PROGRAM = re.compile(r"(terraform|tofu)[\d.]*")  # such as `terraform1.5.7`
+_REPOSITORY_ROOT = "/\0"
+"""Stands for the repository's unknown path on the Atlantis server, with which `$DIR` starts. No real path has a NUL."""
+
+# A unit does not have to reproduce these programs, Terraform subcommands, and options of `init` and `plan`.
 _READ_ONLY_PROGRAMS = {
-    "echo",
-    "printf",
-    "ls",
-    "pwd",
-    "cat",
-    "grep",
-    "tflint",
-    "tfsec",
-    "checkov",
-    "trivy",
-    "infracost",
-    "conftest",
+    *("echo", "printf", "ls", "pwd", "cat", "grep"),
+    *("tflint", "tfsec", "checkov", "trivy", "infracost", "conftest"),
 }
 _IGNORED_SUBCOMMANDS = {"fmt", "validate", "show", "version", "output", "get", "providers", "apply"}
-"""The subcommands that need no equivalent in the unit, unless they have `-var` or `-var-file`."""
+"""Includes `apply`, because the unit applies its own plan."""
 _IGNORED_OPTIONS = {
     *("input", "no-color", "upgrade", "reconfigure", "lock", "lock-timeout", "lockfile", "out", "parallelism"),
     *("refresh", "compact-warnings", "detailed-exitcode", "get"),
 }
+
 _OPTIONS_WITH_VALUE = ("var", "var-file", "backend-config", "out", "lock-timeout", "parallelism")
-_ROOT = "/\0"
-"""Stands for the repository's absolute path in `$DIR`. No real path contains a NUL, so it cannot be confused."""
+"""Their value can be the next argument, as in `-var-file prod.tfvars`."""
 
 
 def read_projects(
     document: Any, directories: Sequence[str], files: Mapping[str, frozenset[str]]
 ) -> Iterator[RootDeployment]:
-    """Yield a deployment, without an environment, for each project in one of the directories.
+    """Yield a deployment for each project in one of the root module `directories`. Its environment is not yet set.
 
-    `files` maps each variable file and backend file to the names that it sets, such as `app/prod.tfvars` to `region`.
-    Raises TypeError or ValueError for an unexpected structure.
+    `document` is the parsed `atlantis.yaml`. `files` has the repository's variable files and backend files, with the
+    names that each sets: `{"app/prod.tfvars": {"region"}}`. Raises TypeError or ValueError for an unexpected structure.
     """
     workflows = _mapping(_mapping(document).get("workflows"))
     for project in map(_mapping, _list(_mapping(document).get("projects"))):
-        pattern = posixpath.normpath(f"/{project.get('dir', '.')}").lstrip("/")
+        pattern = posixpath.normpath(f"/{project.get('dir', '.')}").lstrip("/")  # `./app/` is `app`, and `.` is empty
         for directory in directories:
             # `fnmatchcase` lets `*` match a slash, so `envs/*` would otherwise match `envs/dev/app`.
             has_matching_depth = "**" in pattern or pattern.count("/") == directory.count("/")
@@ -76,186 +78,228 @@ def lists_all_projects(document: Any) -> bool:
     return bool(_mapping(document).get("projects")) and mode != "enabled"
 
 
+def _deployment(
+    project: Mapping[str, Any],
+    directory: str,
+    workflows: Mapping[str, Any],
+    names_by_file: Mapping[str, frozenset[str]],
+) -> RootDeployment:
+    """Translate a project's fields, and the effects of its workflow's steps, into the fields of a unit."""
+    name = str(project.get("name") or "")
+    project_workspace = str(project.get("workspace") or "default")
+    version = str(project.get("terraform_version") or "").removeprefix("v")
+    # Atlantis sets these variables for every step.
+    shell_variables = {
+        "WORKSPACE": project_workspace,
+        "PROJECT_NAME": name,
+        "DIR": posixpath.join(_REPOSITORY_ROOT, directory),
+        "REPO_REL_DIR": directory or ".",
+        "ATLANTIS_TERRAFORM_VERSION": version,
+    }
+    effects = _StepEffects(directory, names_by_file, shell_variables)
+    workflow_name = project.get("workflow")
+    workflow = _mapping(workflows.get(workflow_name or "default"))
+    for stage, default_steps in (("plan", ["init", "plan"]), ("apply", [])):
+        for step in _list(_mapping(workflow.get(stage)).get("steps")) or default_steps:
+            effects.add_step(step)
+    workspace = effects.selected_workspace or project_workspace
+    spec = {
+        "version": version if _EXACT_VERSION.fullmatch(version) else None,
+        "workspace": workspace if _VALID_WORKSPACE.fullmatch(workspace) else None,
+        "backend": effects.backend,
+        "variables": effects.variables,
+        "env": {"values": effects.env} if effects.env else None,
+    }
+    # The units' dependencies are later derived from these two fields.
+    depends_on = tuple(map(str, _list(project.get("depends_on"))))
+    order_group = int(project.get("execution_order_group") or 0)
+    return RootDeployment(
+        directory,
+        var_files=tuple(effects.var_files),
+        backend_files=tuple(effects.backend_files),
+        settings={key: value for key, value in spec.items() if value},
+        kind=_UNIT_KINDS.get(str(project.get("terraform_distribution"))),
+        problems=tuple(_problems(project, workflows, effects, version)),
+        project=AtlantisProject(name, depends_on, order_group, has_workflow=workflow_name in workflows),
+    )
+
+
+def _problems(
+    project: Mapping[str, Any], workflows: Mapping[str, Any], effects: "_StepEffects", version: str
+) -> Iterator[AdoptionProblem]:
+    """Yield what the user should review. All problems except an inexact version disable the unit."""
+    fix = "set the equivalent spec.varFiles, spec.variables, spec.backendFiles, spec.backend and spec.env"
+    workflow = project.get("workflow")
+    if workflow not in (None, "default", *workflows):
+        yield question(f"Which arguments does the workflow {workflow} pass? It is defined on the Atlantis server.", fix)
+    if effects.unknown:
+        steps = "; ".join(dict.fromkeys(effects.unknown)).replace(_REPOSITORY_ROOT, "")
+        yield question(f"What does the unit need in place of this part of the Atlantis workflow: {steps}?", fix)
+    workspace = effects.selected_workspace or effects.shell_variables["WORKSPACE"]
+    # With only `run: terraform plan`, nothing selects the project's workspace, so the state may be in `default`.
+    is_never_selected = effects.selected_workspace is None and workspace != "default"
+    if not _VALID_WORKSPACE.fullmatch(workspace) or is_never_selected:
+        text = f"Is the state in the workspace {workspace}? The Atlantis workflow does not select it by that name."
+        yield question(text, "set spec.workspace to the workspace that has the state")
+    # `branch` is a regular expression, such as `/^release-/`. Both `/.*/` and `/.+/` match every branch.
+    branch = project.get("branch")
+    allows_main_branch = not branch or re.search(r"main|master|^/\.[*+]/$", str(branch))
+    if not allows_main_branch:
+        text = f"Which branch deploys the module? Atlantis applies it only for branches that match {branch}."
+        yield question(text, "set spec.source.revision of the Environment to that branch")
+    if version and not _EXACT_VERSION.fullmatch(version):
+        yield AdoptionProblem(f"The terraform_version {version} is not an exact version.", "set spec.version")
+
+
 @dataclass
-class _Arguments:
-    """Collects the effect of a workflow's steps."""
+class _StepEffects:
+    """What a workflow's steps pass to Terraform. Call `add_step` for each step in order, and then read the fields."""
 
     directory: str
-    files: Mapping[str, frozenset[str]]
-    shell: dict[str, str]
-    """The variables that steps can refer to."""
-    workspace: str | None = None
-    """The workspace that a step selected, if any. The built-in `plan` step selects the project's `workspace`."""
+    names_by_file: Mapping[str, frozenset[str]]
+    shell_variables: dict[str, str]
+    """The values with which `$NAME` is expanded in commands."""
+    selected_workspace: str | None = None
     var_files: list[str] = field(default_factory=list)
     backend_files: list[str] = field(default_factory=list)
     variables: dict[str, str] = field(default_factory=dict)
     backend: dict[str, str] = field(default_factory=dict)
     env: dict[str, str] = field(default_factory=dict)
     unknown: list[str] = field(default_factory=list)
-    """The steps and arguments whose effect could not be determined."""
+    """The steps, commands and options whose effect could not be determined."""
 
     def add_step(self, step: Any) -> None:
-        for name, body in ({step: None} if isinstance(step, str) else _mapping(step)).items():
+        """Record a step, which is a name such as `init`, or a mapping such as `{run: ./fetch-secrets.sh}`."""
+        body_by_name = {step: None} if isinstance(step, str) else _mapping(step)
+        for name, body in body_by_name.items():
             if name in ("init", "plan"):
                 # Atlantis joins the arguments and passes them to a shell.
-                text = " ".join(map(str, _list(_mapping(body).get("extra_args"))))
-                self._add_script(f"terraform {name} {text}")
+                extra_args = " ".join(map(str, _list(_mapping(body).get("extra_args"))))
+                self._add_script(f"terraform {name} {extra_args}")
                 if name == "plan":
                     self._add_built_in_plan()
             elif name == "run":
                 self._add_script(str(body.get("command") if isinstance(body, Mapping) else body))
             elif name == "env":
-                self._add_variable(_mapping(body))
+                self._add_env_step(_mapping(body))
             elif name not in ("apply", "show", "policy_check"):
                 self.unknown.append(name)
 
     def _add_built_in_plan(self) -> None:
         """Do as Atlantis's own `plan` step does: select the workspace, and pass `env/WORKSPACE.tfvars` if it exists."""
-        self.workspace = self.shell["WORKSPACE"]
-        path = f"env/{self.workspace}.tfvars"
-        if posixpath.join(self.directory, path) in self.files:
+        self.selected_workspace = self.shell_variables["WORKSPACE"]
+        path = f"env/{self.selected_workspace}.tfvars"
+        if posixpath.join(self.directory, path) in self.names_by_file:
             self._add_file(path, self.var_files, self.variables)
 
-    def _add_variable(self, step: Mapping[str, Any]) -> None:
+    def _add_env_step(self, step: Mapping[str, Any]) -> None:
+        """Record `env: {name: AWS_REGION, value: eu-west-1}`, both for the unit and for later steps."""
         name = str(step.get("name"))
-        value = step.get("value")
+        value = step.get("value")  # None if a `command` computes the value
         if name in ("TF_IN_AUTOMATION", "TF_INPUT"):
-            return
-        is_literal = isinstance(value, str) and not has_template_tags(value)
-        if is_literal and _ALLOWED_VARIABLE_NAME.fullmatch(name):
-            self.shell[name] = self.env[name] = str(value)
+            return  # nyl sets these itself.
+        is_literal = isinstance(value, str) and not has_template_tags(value)  # a unit would evaluate template tags
+        if is_literal and _ALLOWED_ENV_NAME.fullmatch(name):
+            self.shell_variables[name] = self.env[name] = str(value)
         else:
             self.unknown.append(f"env {name}")
 
     def _add_script(self, script: str) -> None:
-        expanded = _SHELL_VARIABLE.sub(lambda match: self.shell.get(match[1] or match[2], match[0]), script)
-        for line in expanded.replace("\\\n", " ").splitlines():
-            lexer = shlex.shlex(line, posix=True, punctuation_chars=";&|")
-            lexer.whitespace_split = True
-            commands: list[list[str]] = [[]]
+        """Expand the known shell variables, leave the others as they are, and record each command."""
+        expanded = _SHELL_VARIABLE.sub(lambda match: self.shell_variables.get(match[1] or match[2], match[0]), script)
+        for line in expanded.replace("\\\n", " ").splitlines():  # a trailing backslash continues a line
             try:
-                for word in lexer:
-                    is_separator = word and not word.strip(";&|")
-                    if is_separator:
-                        commands.append([])
-                    else:
-                        commands[-1].append(word)
+                commands = _split_commands(line)
             except ValueError:  # an unclosed quote
                 self.unknown.append(line.strip())
                 continue
-            for command in filter(None, commands):
+            for command in commands:
                 self._add_command(command)
 
     def _add_command(self, command: Sequence[str]) -> None:
-        """Record the effect of one command. Any that is neither understood nor harmless is added to `unknown`."""
         program, *arguments = command
-        operands = [word for word in arguments if not word.startswith("-")]
-        if not _TERRAFORM_PROGRAM.fullmatch(posixpath.basename(program)):
-            only_names_cache = all(word.rstrip("/") in (".terraform", "./.terraform") for word in operands)
-            is_cleanup = program == "rm" and only_names_cache
-            is_redirected = any(">" in word for word in arguments)
-            is_read_only = program in _READ_ONLY_PROGRAMS and not is_redirected
-            if not (is_cleanup or is_read_only):
+        is_terraform = _TERRAFORM_PROGRAM.fullmatch(posixpath.basename(program))
+        if not is_terraform:
+            if not _is_harmless(program, arguments):
                 self.unknown.append(" ".join(command))
-        elif arguments[:1] in (["init"], ["plan"]):
+            return
+        subcommand = arguments[0] if arguments else None
+        operands = _operands(arguments)
+        selects_workspace = operands[:2] in (["workspace", "select"], ["workspace", "new"]) and len(operands) > 2
+        passes_variables = any("-var" in word for word in arguments)  # as in `terraform apply -var-file=prod.tfvars`
+        if subcommand in ("init", "plan"):
             self._add_options(iter(arguments[1:]))
-        elif operands[:2] in (["workspace", "select"], ["workspace", "new"]) and operands[2:]:
-            self.workspace = operands[2]
-        elif not _IGNORED_SUBCOMMANDS.intersection(arguments[:1]) or any("-var" in word for word in arguments):
+        elif selects_workspace:
+            self.selected_workspace = operands[2]
+        elif passes_variables or subcommand not in _IGNORED_SUBCOMMANDS:
             self.unknown.append(" ".join(command))
 
     def _add_options(self, arguments: Iterator[str]) -> None:
-        """Record the options of `init` or `plan`, such as `-var region=eu` or `-backend-config=prod.hcl`."""
+        """Record the options of `init` or `plan`. `-backend-config` takes either a file or `NAME=VALUE`."""
         for argument in arguments:
             option, has_value, value = argument.lstrip("-").partition("=")
             if not has_value and option in _OPTIONS_WITH_VALUE:
                 value = next(arguments, "")
-            name, is_pair, text = value.partition("=")
-            is_literal = not re.search(r"[$`\0]", value) and not has_template_tags(value)
-            is_list_or_map = text.startswith(("[", "{"))
             if option == "var-file":
                 self._add_file(value, self.var_files, self.variables)
-            elif option == "backend-config" and not is_pair:
+            elif option == "backend-config" and "=" not in value:
                 self._add_file(value, self.backend_files, self.backend)
-            elif option in ("var", "backend-config") and is_pair and is_literal and not is_list_or_map:
-                (self.variables if option == "var" else self.backend)[name] = text
+            elif option in ("var", "backend-config") and _is_literal_assignment(value):
+                name, _, text = value.partition("=")
+                assignments = self.variables if option == "var" else self.backend
+                assignments[name] = text
             elif option not in _IGNORED_OPTIONS:
                 self.unknown.append(f"-{option} {value}".strip())
 
-    def _add_file(self, argument: str, paths: list[str], values: dict[str, str]) -> None:
-        """Move a file to the end of `paths`, and drop the earlier `values` that it overrides."""
-        located = posixpath.normpath(posixpath.join(_ROOT, self.directory, argument))
-        path = located.removeprefix(f"{_ROOT}/")
-        if path not in self.files:
+    def _add_file(self, argument: str, passed_files: list[str], assignments: dict[str, str]) -> None:
+        """Record a variable file or backend file. It overrides the earlier files and `NAME=VALUE` assignments."""
+        # In `app`, both `prod.tfvars` and `$DIR/prod.tfvars` become `app/prod.tfvars`.
+        absolute_path = posixpath.normpath(posixpath.join(_REPOSITORY_ROOT, self.directory, argument))
+        path = absolute_path.removeprefix(f"{_REPOSITORY_ROOT}/")
+        if path not in self.names_by_file:
             self.unknown.append(f"{argument}, which is not a readable file in the repository")
             return
-        paths[:] = [*(other for other in paths if other != path), path]
+        if path in passed_files:
+            passed_files.remove(path)
+        passed_files.append(path)
         # In `-var a=1 -var-file=f`, the file's `a` wins. In a unit, `variables` would win, so `a` must be dropped.
-        for name in self.files[path]:
-            values.pop(name, None)
+        for name in self.names_by_file[path]:
+            assignments.pop(name, None)
 
 
-def _deployment(
-    project: Mapping[str, Any], directory: str, workflows: Mapping[str, Any], files: Mapping[str, frozenset[str]]
-) -> RootDeployment:
-    name = str(project.get("name") or "")
-    workspace = str(project.get("workspace") or "default")
-    version = str(project.get("terraform_version") or "").removeprefix("v")
-    shell = {
-        "WORKSPACE": workspace,
-        "PROJECT_NAME": name,
-        "DIR": posixpath.join(_ROOT, directory),
-        "REPO_REL_DIR": directory or ".",
-        "ATLANTIS_TERRAFORM_VERSION": version,
-    }
-    arguments = _Arguments(directory, files, shell)
-    workflow = project.get("workflow")
-    stages = _mapping(workflows.get(workflow or "default"))
-    for stage, default_steps in (("plan", ["init", "plan"]), ("apply", [])):
-        for step in _list(_mapping(stages.get(stage)).get("steps")) or default_steps:
-            arguments.add_step(step)
-    selected = arguments.workspace or workspace
-    settings = {
-        "version": version if _EXACT_VERSION.fullmatch(version) else None,
-        "workspace": selected if _VALID_WORKSPACE.fullmatch(selected) else None,
-        "backend": arguments.backend,
-        "variables": arguments.variables,
-        "env": {"values": arguments.env} if arguments.env else None,
-    }
-    depends_on = tuple(map(str, _list(project.get("depends_on"))))
-    order_group = int(project.get("execution_order_group") or 0)
-    return RootDeployment(
-        directory,
-        var_files=tuple(arguments.var_files),
-        backend_files=tuple(arguments.backend_files),
-        settings={field: value for field, value in settings.items() if value},
-        kind={"opentofu": "OpenTofu", "terraform": "Terraform"}.get(str(project.get("terraform_distribution"))),
-        problems=tuple(_problems(project, workflows, arguments, version)),
-        project=AtlantisProject(name, depends_on, order_group, has_workflow=workflow in workflows),
-    )
+def _split_commands(line: str) -> list[list[str]]:
+    """Split `ls -l && pwd` into `[["ls", "-l"], ["pwd"]]`. Raises ValueError for an unclosed quote."""
+    lexer = shlex.shlex(line, posix=True, punctuation_chars=";&|")
+    lexer.whitespace_split = True
+    commands: list[list[str]] = [[]]
+    for word in lexer:
+        is_separator = word and not word.strip(";&|")
+        if is_separator:
+            commands.append([])
+        else:
+            commands[-1].append(word)
+    return [command for command in commands if command]
 
 
-def _problems(
-    project: Mapping[str, Any], workflows: Mapping[str, Any], arguments: _Arguments, version: str
-) -> Iterator[AdoptionProblem]:
-    fix = "set the equivalent spec.varFiles, spec.variables, spec.backendFiles, spec.backend and spec.env"
-    workflow = project.get("workflow")
-    workspace = arguments.workspace or arguments.shell["WORKSPACE"]
-    if workflow not in (None, "default", *workflows):
-        yield question(f"Which arguments does the workflow {workflow} pass? It is defined on the Atlantis server.", fix)
-    if arguments.unknown:
-        steps = "; ".join(dict.fromkeys(arguments.unknown)).replace(_ROOT, "")
-        yield question(f"What does the unit need in place of this part of the Atlantis workflow: {steps}?", fix)
-    is_never_selected = arguments.workspace is None and workspace != "default"
-    if not _VALID_WORKSPACE.fullmatch(workspace) or is_never_selected:
-        text = f"Is the state in the workspace {workspace}? The Atlantis workflow does not select it by that name."
-        yield question(text, "set spec.workspace to the workspace that has the state")
-    # `branch` is a regular expression. Ask only if it names neither main nor master, and is not `/.*/` or `/.+/`.
-    if (branch := project.get("branch")) and not re.search(r"main|master|^/\.[*+]/$", str(branch)):
-        text = f"Which branch deploys the module? Atlantis applies it only for branches that match {branch}."
-        yield question(text, "set spec.source.revision of the Environment to that branch")
-    if version and not _EXACT_VERSION.fullmatch(version):
-        yield AdoptionProblem(f"The terraform_version {version} is not an exact version.", "set spec.version")
+def _is_harmless(program: str, arguments: Sequence[str]) -> bool:
+    """Return whether a command only reads files, or only deletes `.terraform`, which `init` creates again."""
+    if program == "rm":
+        return all(path.rstrip("/") in (".terraform", "./.terraform") for path in _operands(arguments))
+    is_redirected = any(">" in word for word in arguments)
+    return program in _READ_ONLY_PROGRAMS and not is_redirected
+
+
+def _operands(arguments: Sequence[str]) -> list[str]:
+    return [word for word in arguments if not word.startswith("-")]
+
+
+def _is_literal_assignment(assignment: str) -> bool:
+    """Return whether a unit can copy `NAME=VALUE` as a string: `region=eu`, but not `region=$REGION` or `ids=[1]`."""
+    _, has_value, value = assignment.partition("=")
+    needs_shell = re.search(r"[$`\0]", assignment)  # A NUL comes from `$DIR`; see `_REPOSITORY_ROOT`.
+    if not has_value or needs_shell or has_template_tags(assignment):
+        return False
+    return not value.startswith(("[", "{"))
 
 
 def _mapping(value: Any) -> Mapping[str, Any]:
