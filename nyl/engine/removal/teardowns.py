@@ -1,16 +1,18 @@
-"""Tear down, retain or release the units that leave the ownership set, consumers first.
+"""Tear down, retain or release the units that leave an environment, consumers first.
 
-For example, `app` uses `db`, and a commit removes both:
+Suppose that `app` uses `db`, and a commit removes both. A run with --allow-teardown takes these steps:
 
-* `LifecycleWork.settle` marks them as deleting in the *ledger*, the stored state with the run's changes on top.
-* `Teardowns` then offers them to the scheduler, as its *agenda*. With --allow-teardown, `ready` returns `app`.
-* The scheduler calls `begin`, runs the teardown, and passes the result to `checkpoint`.
-* `advance` returns `db`, which no longer waits for `app`.
+1. `lifecycle_work` creates a `LifecycleWork`, which has the run's options, its drivers and its results so far.
+2. `LifecycleWork.settle` marks both units as deleting in the *ledger*, the stored state with the run's changes on top.
+3. `LifecycleWork.agenda` creates a `Teardowns`, which the scheduler asks for work. Its `ready` returns `app`.
+4. The scheduler calls `begin`, runs the teardown, and passes the result to `checkpoint`.
+5. `advance` returns `db`, which no longer waits for `app`.
 
-`Teardowns.preview` is the dry run of these decisions, for a plan. Elsewhere, "preview" means a preview environment.
+If another writer changes the state meanwhile, the run keeps its `LifecycleWork`, and repeats from step 2. A plan calls
+`Teardowns.preview`, which decides without starting anything. Elsewhere, "preview" means a preview environment.
 
-Earlier, `removal_checks.py` has confirmed that the source removed the units, and `engine/run/newer_tip.py` that no
-newer commit restores them. A run with --unit tears nothing down.
+Before step 2, the run has confirmed that the source removed the units (`removal_checks.py`), and that no newer commit
+restores them (`engine/run/newer_tip.py`). A run with --unit tears nothing down.
 
 A teardown must pass four more checks before it starts. Its `TeardownStatus` is READY or says why it waits, and
 `teardown_warnings.py` tells the user what to do about it.
@@ -22,8 +24,8 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
        HAS_PRODUCERS      It keeps its resources, as in `nyl teardown --all`, and stays recorded to protect producers.
        HAS_DEPENDENTS     It is such a producer, and `nyl teardown --all` keeps the resources of its consumer.
        FAILED, UNCERTAIN  It needs `nyl recover`, because its last attempt is not safe to repeat.
-       UNREQUESTED        It has a successor, or is a script that never succeeded. It may delete another unit's
-                          resources, so it needs `nyl teardown --unit`.
+       UNREQUESTED        It needs `nyl teardown --unit`, because it may delete another unit's resources. It is a
+                          script that never succeeded, or appears to have been renamed.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
        UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.
@@ -34,14 +36,7 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
 3. `Teardowns._check_start` makes it BROKEN if its recorded files are missing or its claims are refused. A missing
    driver has the same effect.
 4. `Teardowns._check_dependents` makes it HAS_DEPENDENTS if a remaining unit uses it, in any environment.
-
-Such a use can be indirect. In this chain, tearing down `server` would destroy the data:
-
-    data      has `deletionPolicy: Retain`, which makes it *persistent*, like a tombstone with resources
-    ready     is a script on which `data` depends. With neither Retain nor a teardown, it is a *pass-through* unit.
-    server    is the unit that `ready` waits for
-
-A pass-through unit protects no producer itself, but `data` protects `server` through it; see `rules/retention.py`.
+   `protection.py` finds those units.
 
 With --fail-fast, a teardown that passes these checks also waits while another one needs an approval. A failed execution
 does not make it wait: a script is torn down with the spec of its last success.
@@ -49,9 +44,16 @@ does not make it wait: a script is torn down with the spec of its last success.
 A started teardown can still stop. The executor checks its plan against the approval and the policies. The driver may
 return `Waiting`, for example until Argo CD has removed a unit's workloads. The teardown is then *unfinished*, and a
 later run continues it.
+
+A unit's `document` is its desired state, and `observed` has its receipt and condition. These ledger fields recur:
+
+    recorded    the latest document of every unit; `desired_of` looks up one
+    desired     only the documents that this run is going to write
+    results     this run's checkpoints
+    dropped     the units whose records this run deletes, after a teardown or a release
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
@@ -75,9 +77,6 @@ from nyl.engine.removal.leaving import (
     as_recorded,
     driver_options,
     is_outside,
-    keeps_only_receipt,
-    keeps_resources,
-    may_be_recreated,
     remaining_resources,
     settle_units,
     teardown_checkpoint,
@@ -86,8 +85,9 @@ from nyl.engine.removal.leaving import (
     with_request,
     with_source_fix,
 )
+from nyl.engine.removal.protection import FindReaders, Protection
 from nyl.engine.removal.teardown_reports import Deletions
-from nyl.engine.rules.attempts import is_unproven, may_exist, producers_of, with_producers
+from nyl.engine.rules.attempts import is_unproven, may_exist
 from nyl.engine.rules.decision import Decision, DecisionStatus
 from nyl.engine.rules.declarations import RecordedKinds
 from nyl.engine.rules.ledger import Ledger
@@ -96,17 +96,14 @@ from nyl.engine.rules.lifecycle import (
     LifecycleChange,
     is_in_progress,
     is_partly_removed,
-    is_tombstone,
     mark_in_progress,
     mark_retained,
     without_teardown_condition,
 )
 from nyl.engine.rules.permissions import Consent, Permission, allowed_change
-from nyl.engine.rules.retention import Retention
 from nyl.engine.rules.reviewed_plan import ReviewDecision
 from nyl.engine.rules.teardown import (
     READY_OR_UNAPPROVED,
-    LeavingGraph,
     Needs,
     Permissions,
     TeardownDecision,
@@ -115,15 +112,12 @@ from nyl.engine.rules.teardown import (
     TeardownStatus,
     block_for_dependents,
     decide_teardown,
-    needed_producers,
-    protecting_units,
     queued_deletions,
-    teardown_order,
 )
 from nyl.project.resources import Environment
 from nyl.project.templating.units import approval_policy
 from nyl.state.model.coordination import Checkpoint
-from nyl.state.model.documents import DesiredUnit, ObservedUnit, Work
+from nyl.state.model.documents import DesiredUnit, Work
 from nyl.units.driver import ReceiptFacts, RecoveryPolicy, TeardownOrder
 from nyl.units.outcomes import Failed, Removed, TeardownOutcome
 
@@ -137,7 +131,6 @@ TearDownUnit = Callable[[RecordedUnit, DesiredUnit, ReceiptFacts, TeardownOrder,
 """Tears down a recorded unit."""
 
 _ReviewDeletion = Callable[[str, DesiredUnit, LeavingEffect], ReviewDecision]
-_FindReaders = Callable[[DesiredUnit, ObservedUnit | None], Iterable[Dependent]]
 
 _Unfinished = dict[str, frozenset[str]]
 """Unit -> the unfinished teardowns for which its producers must wait: its own, or else those of its consumers.
@@ -148,10 +141,10 @@ Suppose that `app` uses `db`, which uses `net`. While the teardown of `app` is u
 
 
 class LifecycleWork(Struct):
-    """The deletions of one run. Unlike the ledger and the agenda, it is kept when the run rereads the state.
+    """The options, collaborators and results of one run's deletions.
 
-    `lifecycle_work` creates it, and a command configures it with methods such as `review_with`. The command marks the
-    leaving units with `settle` or `record_requests`, runs the `agenda`, and reports the `deletions`.
+    A command configures it with methods such as `review_with`. It then marks the leaving units with `settle`, or with
+    `record_requests` for `nyl teardown`, runs the `agenda`, and reports the `deletions`.
 
     A dry run, such as a plan, has no `read`, `run`, `claims` or `find_claims`.
     """
@@ -160,11 +153,11 @@ class LifecycleWork(Struct):
     """The run's ID, environment and source commit."""
     permissions: Permissions
     owned: Mapping[str, Kind]
-    """The ownership set, with each unit's kind."""
+    """The units that the environment selects, its ownership set, with their kinds."""
     kinds: RecordedKinds
     """Knows each recorded unit's driver and newest deletion policy."""
     foreign: Callable[[str], tuple[Dependent, ...]]
-    """Returns a unit's dependents in other environments. `lifecycle_work` passes the same object as `others`."""
+    """Returns a unit's direct consumers in other environments."""
     deletes: bool = True
     """False in a run with --unit, which restores returning units but deletes none."""
     read: "ReadRecorded | None" = None
@@ -174,7 +167,7 @@ class LifecycleWork(Struct):
     claims: ClaimGuard | None = None
     """Refuses a teardown whose resources another unit claims."""
     settlement: Settlement = field(default_factory=lambda: Settlement({}))
-    """The changes that `settle` made to the ledger."""
+    """The units that `settle` marked as deleting or active. This is unrelated to a settled environment."""
     record: TeardownRecord = field(default_factory=TeardownRecord)
     """The decisions and results so far, for the report."""
     review: _ReviewDeletion | None = None
@@ -184,15 +177,18 @@ class LifecycleWork(Struct):
     declared_needs: Callable[[], Needs] = dict
     """Returns the declared producers of the units that are current, which replace their recorded ones."""
     others: ForeignDependents | None = None
-    """Reads the other environments for what `foreign` lacks: producers, persistent users and previews."""
+    """Answers all further questions about other environments, such as which previews use a unit.
+
+    `lifecycle_work` passes one callable object both as this and as `foreign`.
+    """
     preview: "PreviewTeardowns | None" = None
     """Set in a preview environment, where it also provides `read` and `run`."""
-    declared_readers: _FindReaders = lambda *_: ()
+    declared_readers: FindReaders = lambda *_: ()
     """Returns the declared units whose files name a leaving unit's directory or read its resources."""
     current_directories: Callable[[DesiredUnit], tuple[CurrentDirectory, ...]] = lambda _: ()
     """Returns a leaving Terragrunt unit's directory in the current commits. Raises NylError if they exclude it."""
 
-    def use_declarations(self, needs: Callable[[], Needs], readers: _FindReaders) -> None:
+    def use_declarations(self, needs: Callable[[], Needs], readers: FindReaders) -> None:
         """Take the dependencies of remaining units from the source, as well as from the state."""
         self.declared_needs = needs
         self.declared_readers = readers
@@ -226,7 +222,8 @@ class LifecycleWork(Struct):
     def settle(self, ledger: Ledger) -> None:
         """Mark the recorded units that have left the ownership set as deleting, and those that returned as active."""
         self.settlement = settle_units(ledger, self.owned, self.kinds, deletes=self.deletes)
-        for name in self.settlement.having(LifecycleChange.RETURNED):
+        declared_again = self.settlement.having(LifecycleChange.RETURNED)
+        for name in declared_again:
             observed = ledger.observed_of(name)
             if observed is None:
                 continue
@@ -237,16 +234,18 @@ class LifecycleWork(Struct):
 
     def settle_again(self, ledger: Ledger, outcome: RunOutcome) -> None:
         """Repeat `settle` after another writer has changed the state. Units that this run started or imported stay."""
-        started_or_imported = {*outcome.dispatched, *ledger.takeover.touched}
+        imported_from_dead_runs = ledger.takeover.touched
+        started_or_imported = {*outcome.dispatched, *imported_from_dead_runs}
         undo_settlement(ledger, self.settlement, started_or_imported)
         record = self.record
         # The newer state may have a hold on a unit that this run changed without a teardown, so those changes are
-        # undone and decided again. `unused` units never ran, and `heirs` were updated by `_pass_on_producers`.
+        # undone and decided again. `unused` units never ran, and `heirs` took over the producers of a released unit.
         changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
         for name in changed_without_teardown - started_or_imported:
             ledger.dropped.discard(name)
             ledger.desired.pop(name, None)
-        # Finished teardowns are not decided again, so the report would lose these details of them.
+        # Finished teardowns are not decided again, so keep what the report says about them: the consumers that were
+        # overridden, the previews that used them, the resources that may remain, and how a wait ended.
         self.record = TeardownRecord(
             allowed=record.allowed, previews=record.previews, incomplete=record.incomplete, confirmed=record.confirmed
         )
@@ -271,17 +270,51 @@ class LifecycleWork(Struct):
         return tuple(name for name, decision in self.record.decisions.items() if decision.status is status)
 
     def agenda(self, ledger: Ledger, only: frozenset[str] | None = None) -> "Teardowns":
-        """Return the agenda of remaining deletions."""
+        """Return the remaining deletions, in the form that the scheduler runs."""
         return Teardowns(self, ledger, only, self.record)
 
     def deletions(self, ledger: Ledger, outcome: RunOutcome) -> Deletions:
-        """Return the results of the deletions."""
+        """Return the results of the deletions, for the report."""
         before = ledger.snapshot.observed
         return Deletions(ledger, self.settlement, self.record, outcome, before, self.facts.source_commit)
 
 
+def lifecycle_work(
+    states: States,
+    facts: RunFacts,
+    permissions: Permissions,
+    owned: Mapping[str, Kind],
+    executor: "UnitExecutor | None" = None,
+    *,
+    deletes: bool = True,
+) -> LifecycleWork:
+    """Create the deletions of one run. Without an executor, they are a dry run."""
+    workspace = states.workspace
+    is_dry_run = executor is None
+    others = ForeignDependents(states, facts.environment, workspace.worktree.environments, is_dry_run)
+    kinds = RecordedKinds(workspace.recorded_driver, retries=others.is_for_preview)
+    work = LifecycleWork(facts, permissions, owned, kinds, foreign=others, deletes=deletes, others=others)
+    if executor is None:
+        return work
+    from nyl.engine.execution.new_claims import ClaimFinder
+
+    work = replace(
+        work,
+        read=executor.recorded.read,
+        run=executor.tear_down,
+        claims=executor.claims,
+        find_claims=ClaimFinder(executor, facts.source_commit),
+    )
+    if not others.is_for_preview:
+        return work
+    from nyl.engine.removal.preview_teardowns import PreviewTeardowns
+
+    preview = PreviewTeardowns(executor)
+    return replace(work, read=preview.read, run=preview.tear_down, preview=preview)
+
+
 class Teardowns:
-    """The agenda of the leaving units, limited to `only` if given. Its decisions are kept in `record`."""
+    """Tells the scheduler which teardowns may start, among `only` if given, and keeps its decisions in `record`."""
 
     def __init__(
         self,
@@ -294,15 +327,8 @@ class Teardowns:
         self.ledger = ledger
         self.only = only
         self.record = TeardownRecord() if record is None else record
-        # `decide` computes the next four from the ledger.
-        self._graph = LeavingGraph({}, set())
-        """Each unit's `consumers`, and the units that are still `leaving`."""
-        self._retention = Retention({}, work.kinds)
-        """Tells which units are persistent or pass-through, and follows dependencies through the latter."""
-        self._producers_protected_by: Mapping[str, tuple[str, ...]] = {}
-        """Unit that cannot be released yet -> the producers that it protects: `data` -> `ready` and `server`."""
-        self._protectors_of: Mapping[str, tuple[str, ...]] = {}
-        """The reverse, including indirect producers: `server` -> `data`."""
+        self._protection = Protection(work, ledger, needs={}, leaving=set(), effect_of=self._effect)
+        """Which units use the leaving ones. It is empty until `decide` builds it from the ledger."""
         self._loaded: dict[str, RecordedUnit | NylError] = {}
         """Unit -> its driver and recorded files, or why they are unavailable."""
         self._current_directories: dict[str, tuple[CurrentDirectory, ...]] = {}
@@ -335,9 +361,10 @@ class Teardowns:
         return [name for name in candidates if self._check_start(name)]
 
     def advance(self, name: str) -> Unblocked:
-        """Return the units that can continue now that a unit's teardown or deferred step has ended.
+        """Return the units that can continue now that the scheduler has finished a step of a unit.
 
-        If the unit is gone or needs no teardown, those are the producers that waited only for it.
+        The step is its teardown, or the empty step that `_unblock` defers for a unit without one. If the unit is now
+        gone or retained, the result has the producers that waited only for it. Otherwise it can have the unit itself.
         """
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
@@ -345,7 +372,8 @@ class Teardowns:
             if not is_done:
                 self._offer(name, unblocked)
                 return unblocked
-        no_longer_waiting = self._graph.complete(name, removed=name in self.ledger.dropped)
+        # `_decide_unit` has told the graph which consumers each producer waits for. Strike this unit from those lists.
+        no_longer_waiting = self._protection.graph.complete(name, removed=name in self.ledger.dropped)
         for producer in no_longer_waiting:
             if self._is_selected(producer):
                 self._unblock(producer, unblocked)
@@ -356,7 +384,7 @@ class Teardowns:
         return self.work.kinds.teardown_recovery(self.record.documents[name]) is RecoveryPolicy.CONVERGE
 
     def begin(self, name: str) -> Started:
-        """Return a teardown with its start record."""
+        """Return the call that tears a unit down, and the document for its start record."""
         recorded = self._loaded[name]
         assert isinstance(recorded, RecordedUnit)
         assert self.work.run is not None
@@ -374,7 +402,7 @@ class Teardowns:
         if not may_only_plan:
             document = mark_in_progress(document)
         decision = Decision(DecisionStatus.READY, decided.reason, approval=decided.approval)
-        allowed = allowed_change(decided.approval, decided.limit)
+        allowed = allowed_change(decided.approval, decided.limit)  # the executor checks the teardown's plan against it
         tear_down = partial(self.work.run, loaded, document, receipt, options, allowed)
         return Started(self.work.facts.environment, recorded.unit, document, decision, tear_down)
 
@@ -383,7 +411,7 @@ class Teardowns:
         name = ended.unit
         checkpoint = self._record_end(ended)
         if isinstance(ended.outcome, Removed):
-            self.record.note_end(name, checkpoint)
+            self.record.note_end(name, checkpoint)  # for example, the resources that may remain
             self.ledger.remove(name)
             return checkpoint
         previous = self.ledger.results.get(name)
@@ -393,7 +421,7 @@ class Teardowns:
         return replace(checkpoint, artifacts=previous.artifacts, attestations=previous.attestations)
 
     def renew(self, names: Iterable[str]) -> None:
-        """Do nothing. An agenda must provide this to renew its decisions, but `ready` always decides again."""
+        """Do nothing. The scheduler calls this to renew outdated decisions, but `ready` always decides again."""
 
     def _record_end(self, ended: Ended) -> Checkpoint:
         """Record whether a teardown is now in progress, and return its result."""
@@ -405,7 +433,9 @@ class Teardowns:
             # Nothing was destroyed. If it stayed in progress, the next run would continue it without --allow-teardown.
             self.ledger.desired[name] = document
             return unstarted_checkpoint(document, observed)
-        checkpoint = teardown_checkpoint(self.work.facts, as_recorded(ended, document, observed), observed)
+        # A teardown whose plan failed is recorded as not started, so that policies check the next attempt too.
+        result = as_recorded(ended, document, observed)
+        checkpoint = teardown_checkpoint(self.work.facts, result, observed)
         self.record.documents[name] = ended.started.document
         return checkpoint
 
@@ -427,7 +457,7 @@ class Teardowns:
             if name in self._loaded and self._check_start(name):
                 unblocked.ready.append(name)
         elif status is TeardownStatus.UNAPPROVED and self._check_dependents(name):
-            unblocked.stops = self.work.permissions.stops_at_waits
+            unblocked.stops = self.work.permissions.stops_at_waits  # --fail-fast
 
     # Checks 1 and 2: the unit, the other leaving units, and exclusions
 
@@ -440,20 +470,15 @@ class Teardowns:
         # whose resources must still protect its producers.
         self.ledger.settle_rest()
         identify = self.work.others.identify if self.work.others else None
-        needs = current_needs(self.ledger, self.work.declared_needs(), leaving, identify)
-        self._retention = Retention(self.ledger.recorded, self.work.kinds)
-        needs = self._retention.with_indirect_needs(needs)
-        consumers_first = teardown_order(needs)
-        self._graph = LeavingGraph(needs, leaving)
-        self._producers_protected_by = self._find_protected_producers(needs, consumers_first, leaving)
-        self._protectors_of = self._find_protectors(needs)
+        producers = current_needs(self.ledger, self.work.declared_needs(), leaving, identify)
+        self._protection = Protection(self.work, self.ledger, producers, leaving, self._effect)
         unfinished: _Unfinished = {}
-        for name in consumers_first:
+        for name in self._protection.consumers_first:
             if name not in leaving:
                 continue
             is_done = self._decide_unit(name, unfinished)
             if is_done:
-                self._graph.leaving.remove(name)
+                self._protection.graph.leaving.remove(name)
         return self.record.decisions
 
     def preview(self) -> None:
@@ -470,7 +495,7 @@ class Teardowns:
         document = self.ledger.desired_of(name)
         assert document is not None
         # These leaving consumers must go first. The graph remembers them, so that `advance` finds this unit afterwards.
-        consumers = self._graph.wait(name)
+        consumers = self._protection.graph.wait(name)
         if not self._is_selected(name):
             # This run leaves the unit alone, but its producers must still wait for it.
             self._note_unfinished(name, consumers, unfinished)
@@ -519,9 +544,11 @@ class Teardowns:
     def _facts(
         self, name: str, document: DesiredUnit, consumers: frozenset[str], unfinished: _Unfinished
     ) -> TeardownFacts:
+        """Collect the inputs of check 1, apart from those that need the unit's driver."""
         effect = self._effect(name, document)
         observed = self.ledger.observed_of(name)
-        is_preview = self.work.kinds.retries  # `lifecycle_work` sets `retries` only in a preview environment
+        # Only a preview environment retries every unit. Unlike `work.preview`, this is also set in a dry run.
+        is_preview = self.work.kinds.retries
         return TeardownFacts(
             document,
             observed,
@@ -530,13 +557,14 @@ class Teardowns:
             consumers=tuple(sorted(consumers)),
             waiting=tuple(sorted(_unfinished_among(consumers, unfinished))),
             policy=approval_policy(document.resolved_spec),
-            replanned=self.ledger.replanned.get(name),  # the fresh plan's digest, if it is not the approved one
+            # If this run has planned the teardown and got another digest than the approved one, this is that digest.
+            replanned=self.ledger.replanned.get(name),
             review=self._review(name, document, effect),
             declared=self.work.owned.get(name) == (document.unit.api_version, document.unit.kind),
             # A preview has no operator to request the teardown of a script that never succeeded.
             unproven=not is_preview and is_unproven(document, observed),
-            protects=self._producers_protected_by.get(name, ()),
-            needed_by=self._protectors_of.get(name, ()),
+            protects=self._protection.protected_by.get(name, ()),
+            needed_by=self._protection.protectors_of.get(name, ()),
         )
 
     def _with_driver_facts(self, facts: TeardownFacts) -> TeardownFacts:
@@ -562,12 +590,12 @@ class Teardowns:
 
     def _review(self, name: str, document: DesiredUnit, effect: LeavingEffect) -> ReviewDecision:
         """Return whether the reviewed plan and a newer commit allow a deletion."""
-        stopped = self.ledger.stopped.get(name)
-        if stopped is not None:
+        refused_plan = self.ledger.stopped.get(name)
+        if refused_plan is not None:
             # This run has already planned the teardown and was not allowed to apply it. It must not start again.
-            return ReviewDecision.of(stopped.stop)
+            return ReviewDecision.of(refused_plan.stop)
         if self.work.review is None:
-            return ReviewDecision()
+            return ReviewDecision()  # no objection
         return self.work.review(name, document, effect)
 
     def _effect(self, name: str, document: DesiredUnit) -> LeavingEffect:
@@ -583,71 +611,6 @@ class Teardowns:
         if preview_teardowns.is_shared(document, self.ledger.observed_of(name)):
             return LeavingEffect.RELEASE
         return effect
-
-    def _find_protected_producers(
-        self, needs: Needs, consumers_first: Sequence[str], leaving: Set[str]
-    ) -> dict[str, tuple[str, ...]]:
-        """Map each leaving unit that must stay recorded to the producers that it protects.
-
-        In the module's example, `nyl teardown --all` keeps the resources of `data`, and would normally release it. That
-        would delete the record of its producers, so a repeated command would destroy `server`. A unit can protect its
-        producers for three reasons:
-
-            kept              The command keeps its resources, as for `data`.
-            used_by_kept      It is a pass-through unit that such a unit uses, like `ready`.
-            used_by_foreign   It is a pass-through unit that a persistent unit of another environment uses.
-        """
-        recorded = self.ledger.recorded
-        stored = self.ledger.snapshot.desired
-        torn_down = {name for name in leaving if self._effect(name, recorded[name]) is LeavingEffect.TEARDOWN}
-        kept = {name for name in leaving if keeps_resources(recorded[name], stored.get(name), self.work.kinds)}
-        pass_through = set(filter(self._retention.is_pass_through, leaving - torn_down))
-
-        used_by_kept: set[str] = set()
-        for name in kept - torn_down:
-            used_by_kept |= pass_through & self._retention.reachable_via_pass_through(name, needs)
-        # Their producers may be in another environment, which could tear those down once these units are released.
-        foreign_producers = self._foreign_producers(kept | used_by_kept)
-        used_by_foreign = self._pass_through_with_foreign_users(needs, pass_through, torn_down)
-
-        protectors = (kept | used_by_kept | used_by_foreign) - torn_down
-        producers_first = reversed(consumers_first)
-        return protecting_units(needs, producers_first, protectors, torn_down, foreign_producers)
-
-    def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
-        """Return each unit's producers in other environments, unless --allow-dependents ends their protection."""
-        others = self.work.others
-        if others is None or self.work.permissions.allow_dependents:
-            return {}
-        recorded = self.ledger.recorded
-        return {name: others.producers(recorded[name], self.ledger.observed_of(name)) for name in names}
-
-    def _pass_through_with_foreign_users(self, needs: Needs, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
-        """Return the pass-through units that link a persistent unit of another environment to a unit in `torn_down`.
-
-        A released pass-through unit normally hands its producers to its consumers, in `_pass_on_producers`. This run
-        lacks the other environment's lease, and cannot update a consumer there, so these units must stay recorded.
-        """
-        found: set[str] = set()
-        for name in pass_through:
-            producers = self._retention.reachable_via_pass_through(name, needs)
-            if producers & torn_down and self._persistent_foreign_users(name):
-                found |= {name, *(producers & pass_through)}
-        return found
-
-    def _persistent_foreign_users(self, unit: str) -> list[Dependent]:
-        """Return the persistent units of other environments that use a unit."""
-        if self.work.others is None:
-            return []
-        return list(self.work.others.persistent_users(unit, self.work.kinds))
-
-    def _find_protectors(self, needs: Needs) -> dict[str, tuple[str, ...]]:
-        """Map each protected producer to the units that protect it, without pass-through units: `server` -> `data`."""
-        if self.work.permissions.allow_dependents:
-            return {}
-        protected = self._producers_protected_by
-        by_persistent_unit = {name: protected[name] for name in protected if not self._retention.is_pass_through(name)}
-        return needed_producers(needs, by_persistent_unit)
 
     def _record_decision(self, name: str, document: DesiredUnit, decision: TeardownDecision) -> None:
         previous = self.record.decisions.get(name)
@@ -668,32 +631,16 @@ class Teardowns:
 
     def _retain(self, name: str, document: DesiredUnit) -> None:
         self.record.retained[name] = remaining_resources(document, self.ledger.observed_of(name))
-        self.ledger.desired[name] = mark_retained(document)
+        self.ledger.desired[name] = mark_retained(document)  # a tombstone
 
     def _release(self, name: str, document: DesiredUnit) -> None:
         if self._never_ran(name, document):
             self.record.unused.add(name)
         else:
             self.record.released[name] = remaining_resources(document, self.ledger.observed_of(name))
-        if self._retention.is_pass_through(name):
-            self._pass_on_producers(name, document)
+        # A consumer with Retain may use a producer through this unit, and must still protect that producer afterwards.
+        self.record.heirs |= self._protection.pass_on_producers(name, document)
         self.ledger.remove(name)
-
-    def _pass_on_producers(self, unit: str, document: DesiredUnit) -> None:
-        """Record a released pass-through unit's producers in its persistent consumers.
-
-        In the module's example, `data` then records `server`, and still protects it after `ready` is gone.
-        """
-        ledger = self.ledger
-        producers = producers_of(document, ledger.observed_of(unit))
-        for name in filter(self._retention.is_persistent, self._graph.consumers[unit] - ledger.dropped):
-            consumer = ledger.recorded[name]
-            updated = with_producers(consumer, ledger.observed_of(name), producers)
-            if updated is consumer:
-                continue
-            if name not in ledger.desired:
-                self.record.heirs.add(name)
-            ledger.desired[name] = updated
 
     # Check 3: files and claims
 
@@ -751,65 +698,24 @@ class Teardowns:
         # Dependents only prevent the start of a teardown. One that has started must be able to finish.
         if is_in_progress(document):
             return True
-        local = self._remaining_consumers(name, document)
-        foreign = self._foreign_dependents(name, document)
-        users = with_readers((*local, *foreign), self._remaining_readers(document))
+        local = self._protection.local_consumers(name, document)
+        foreign = self._protection.foreign_consumers(name, document)
+        # The state lists the recorded consumers. Add those whose files in the source refer to the unit.
+        users = with_readers((*local, *foreign), self._protection.readers(document))
         if users and not self.work.permissions.allow_dependents:
             self._record_in_use(name, users, foreign)
             return False
-        # The transition commit lists an override only for a teardown that starts.
+        # The transition commit lists the consumers that --allow-dependents overrode, but only if the teardown starts.
         if users and self.record.decisions[name].status is TeardownStatus.READY:
             self.record.allowed[name] = tuple(map(str, users))
         self._note_previews(name)
         return True
 
-    def _foreign_dependents(self, name: str, document: DesiredUnit) -> list[Dependent]:
-        """Return a unit's dependents in other environments, including persistent ones behind a pass-through unit."""
-        users = list(self.work.foreign(name))
-        is_recreated = may_be_recreated(document, self.work.owned)
-        consumers = self._retention.reachable_via_pass_through(name, self._graph.consumers)
-        for consumer in sorted(filter(self._retention.is_pass_through, consumers)):
-            # If the unit will be created again, only a tombstone stops its teardown, as in `_remaining_consumers`.
-            users += [
-                user
-                for user in self._persistent_foreign_users(consumer)
-                if user.is_tombstone_with_retain or not is_recreated
-            ]
-        return users
-
-    def _remaining_consumers(self, name: str, document: DesiredUnit) -> list[Dependent]:
-        """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
-        is_recreated = may_be_recreated(document, self.work.owned)
-        found = []
-        for consumer_name in sorted(self._graph.consumers[name] - self._graph.leaving):
-            consumer = self.ledger.desired_of(consumer_name)
-            if consumer is None or not consumer.unit.uid:
-                continue
-            if keeps_only_receipt(consumer, self.work.kinds):  # the tombstone of a pass-through unit
-                continue
-            # A pass-through unit stays only for a persistent one, which is reported instead.
-            if consumer_name in self._producers_protected_by and self._retention.is_pass_through(consumer_name):
-                continue
-            is_retained = is_tombstone(consumer) or consumer.unit.name in self._producers_protected_by
-            # A declared consumer waits until the unit is created again, so stopping the teardown would deadlock.
-            if is_recreated and not is_retained:
-                continue
-            found.append(Dependent(consumer.unit.name))
-        return found
-
-    def _remaining_readers(self, document: DesiredUnit) -> list[Dependent]:
-        """Return the units that stay and whose files name a unit's directory or read its resources.
-
-        nyl derives such a dependency only while the producer is declared, so `_graph` lacks it after the removal.
-        """
-        gone = self._graph.leaving | self.ledger.dropped
-        readers = self.work.declared_readers(document, self.ledger.observed_of(document.unit.name))
-        return [reader for reader in readers if reader.unit not in gone]
-
     def _record_in_use(self, name: str, users: Sequence[Dependent], foreign: Sequence[Dependent]) -> None:
-        others = self.work.others
+        """Record HAS_DEPENDENTS, and whether the warning should suggest --allow-dependents for a `foreign` consumer."""
+        other_environments = self.work.others
         # A consumer that is leaving its own environment should be torn down first, so no override is suggested for it.
-        if others is not None and any(map(others.remains, foreign)):
+        if other_environments is not None and any(map(other_environments.remains, foreign)):
             self.record.overridable.add(name)
         document = self.record.documents[name]
         self.record.decisions[name] = block_for_dependents(self.record.decisions[name], document, users)
@@ -845,40 +751,6 @@ class Teardowns:
         """Return whether a unit's teardown has started and its driver returned `Waiting`."""
         observed = self.ledger.observed_of(name)
         return observed is not None and observed.teardown is not None
-
-
-def lifecycle_work(
-    states: States,
-    facts: RunFacts,
-    permissions: Permissions,
-    owned: Mapping[str, Kind],
-    executor: "UnitExecutor | None" = None,
-    *,
-    deletes: bool = True,
-) -> LifecycleWork:
-    """Create the deletions of one run. Without an executor, they are a dry run."""
-    workspace = states.workspace
-    is_dry_run = executor is None
-    others = ForeignDependents(states, facts.environment, workspace.worktree.environments, is_dry_run)
-    kinds = RecordedKinds(workspace.recorded_driver, retries=others.is_for_preview)
-    work = LifecycleWork(facts, permissions, owned, kinds, foreign=others, deletes=deletes, others=others)
-    if executor is None:
-        return work
-    from nyl.engine.execution.new_claims import ClaimFinder
-
-    work = replace(
-        work,
-        read=executor.recorded.read,
-        run=executor.tear_down,
-        claims=executor.claims,
-        find_claims=ClaimFinder(executor, facts.source_commit),
-    )
-    if not others.is_for_preview:
-        return work
-    from nyl.engine.removal.preview_teardowns import PreviewTeardowns
-
-    preview = PreviewTeardowns(executor)
-    return replace(work, read=preview.read, run=preview.tear_down, preview=preview)
 
 
 def _is_terragrunt(document: DesiredUnit) -> bool:

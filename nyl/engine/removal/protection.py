@@ -1,0 +1,217 @@
+"""Find the units that remain after a run and still use a leaving unit, and so *protect* it from a teardown.
+
+Suppose that `server` is leaving. The simple case is a remaining unit that depends on it directly. The use can also be
+indirect, as in this chain, where tearing down `server` would destroy the data:
+
+    data      has `deletionPolicy: Retain`, and depends on `ready`
+    ready     is a script that waits for `server`, and has neither Retain nor a teardown
+    server    has a teardown
+
+`data` is *persistent*: its resources outlast its removal. So is a tombstone with resources. `ready` is a *pass-through*
+unit, with no resources to protect. It only passes the protection of `data` on to `server`.
+
+`Teardowns.decide` builds a `Protection`, and uses it in this order:
+
+1. `protected_by` and `protectors_of` tell which leaving units must stay recorded, and which producers they protect.
+2. `pass_on_producers` keeps `data` connected to `server` if `ready` is released.
+3. `local_consumers`, `foreign_consumers` and `readers` list the units that stop a teardown just before it starts.
+
+*Foreign* means in another environment. The `ledger` is the stored state with the run's changes on top, and a unit's
+`document` is its desired state.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Set
+from typing import Protocol
+
+from nyl.engine.model.references import Dependent
+from nyl.engine.model.results import LeavingEffect
+from nyl.engine.removal.dependents import ForeignDependents
+from nyl.engine.removal.leaving import keeps_only_receipt, keeps_resources, may_be_recreated
+from nyl.engine.rules.attempts import producers_of, with_producers
+from nyl.engine.rules.declarations import RecordedKinds
+from nyl.engine.rules.ledger import Ledger
+from nyl.engine.rules.lifecycle import Kind, is_tombstone
+from nyl.engine.rules.retention import Retention
+from nyl.engine.rules.teardown import (
+    LeavingGraph,
+    Needs,
+    Permissions,
+    needed_producers,
+    protecting_units,
+    teardown_order,
+)
+from nyl.state.model.documents import DesiredUnit, ObservedUnit
+
+FindReaders = Callable[[DesiredUnit, ObservedUnit | None], Iterable[Dependent]]
+"""Returns the declared units whose files name a leaving unit's directory or read its resources."""
+
+_FindEffect = Callable[[str, DesiredUnit], LeavingEffect]
+"""Returns whether a leaving unit is torn down, retained or released."""
+
+
+class _Work(Protocol):
+    """The fields of a run's `LifecycleWork` that are needed here."""
+
+    permissions: Permissions
+    """The run's options, such as --allow-dependents."""
+    owned: Mapping[str, Kind]
+    """The units that the environment still selects."""
+    kinds: RecordedKinds
+    """Knows whether a recorded unit has a teardown."""
+    foreign: Callable[[str], tuple[Dependent, ...]]
+    """Returns a unit's direct consumers in other environments."""
+    others: ForeignDependents | None
+    """Answers all further questions about other environments."""
+    declared_readers: FindReaders
+
+
+class Protection:
+    """The consumers of one environment's `leaving` units. `needs` maps each recorded unit to its producers."""
+
+    def __init__(self, work: _Work, ledger: Ledger, needs: Needs, leaving: Set[str], effect_of: _FindEffect) -> None:
+        self._work = work
+        self._ledger = ledger
+        self._retention = Retention(ledger.recorded, work.kinds)
+        """Tells which units are persistent or pass-through."""
+        self._needs = self._retention.with_indirect_needs(needs)
+        """Unit -> its producers. A persistent unit also has the indirect ones: `data` -> `ready` and `server`."""
+        self.consumers_first = teardown_order(self._needs)
+        """All recorded units, in the order in which they could be torn down."""
+        self.graph = LeavingGraph(self._needs, leaving)
+        """Each unit's `consumers`, and the units that are still `leaving`. The caller updates it as deletions end."""
+        self.protected_by = self._find_protected_producers(leaving, effect_of)
+        """Leaving unit that cannot be released yet -> the producers that it protects: `data` -> `ready`, `server`."""
+        self.protectors_of = self._find_protectors()
+        """The reverse, including indirect producers: `server` -> `data`."""
+
+    # 1. Leaving units that must stay recorded
+
+    def _find_protected_producers(self, leaving: Set[str], effect_of: _FindEffect) -> dict[str, tuple[str, ...]]:
+        """Map each leaving unit that must stay recorded to the producers that it protects.
+
+        `nyl teardown --all` keeps the resources of `data`, and would normally release it. That would delete the record
+        of its producers, so a repeated command would destroy `server`.
+        """
+        recorded = self._ledger.recorded
+        before_run = self._ledger.snapshot.desired
+        torn_down = {name for name in leaving if effect_of(name, recorded[name]) is LeavingEffect.TEARDOWN}
+        pass_through = set(filter(self._retention.is_pass_through, leaving - torn_down))
+
+        # `nyl teardown --all` keeps the resources of these units, such as `data`.
+        kept = {name for name in leaving if keeps_resources(recorded[name], before_run.get(name), self._work.kinds)}
+        # They reach their producers through these pass-through units, such as `ready`.
+        used_by_kept: set[str] = set()
+        for name in kept - torn_down:
+            used_by_kept |= pass_through & self._retention.reachable_via_pass_through(name, self._needs)
+        # `server` may be in another environment, which could tear it down once `data` and `ready` are released.
+        foreign_producers = self._foreign_producers(kept | used_by_kept)
+        # Or `data` may be in another environment, while `ready` and `server` are in this one.
+        used_by_foreign = self._pass_through_with_foreign_consumers(pass_through, torn_down)
+
+        protectors = (kept | used_by_kept | used_by_foreign) - torn_down
+        producers_first = reversed(self.consumers_first)
+        # The result omits a unit if nothing threatens its producers, so that it can be released.
+        return protecting_units(self._needs, producers_first, protectors, torn_down, foreign_producers)
+
+    def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
+        """Return each unit's producers in other environments, unless --allow-dependents ends their protection."""
+        other_environments = self._work.others
+        if other_environments is None or self._work.permissions.allow_dependents:
+            return {}
+        recorded = self._ledger.recorded
+        return {name: other_environments.producers(recorded[name], self._ledger.observed_of(name)) for name in names}
+
+    def _pass_through_with_foreign_consumers(self, pass_through: Set[str], torn_down: Set[str]) -> set[str]:
+        """Return the pass-through units that link a persistent unit of another environment to a unit in `torn_down`.
+
+        A released pass-through unit normally hands its producers to its consumers, in `pass_on_producers`. This run
+        lacks the other environment's lease, and cannot update a consumer there, so these units must stay recorded.
+        """
+        found: set[str] = set()
+        for name in pass_through:
+            producers = self._retention.reachable_via_pass_through(name, self._needs)
+            if producers & torn_down and self._persistent_foreign_consumers(name):
+                found |= {name, *(producers & pass_through)}
+        return found
+
+    def _persistent_foreign_consumers(self, unit: str) -> list[Dependent]:
+        other_environments = self._work.others
+        if other_environments is None:
+            return []
+        return list(other_environments.persistent_users(unit, self._work.kinds))
+
+    def _find_protectors(self) -> dict[str, tuple[str, ...]]:
+        """Invert `protected_by`, and omit the pass-through units: `server` is protected by `data`, not by `ready`."""
+        if self._work.permissions.allow_dependents:
+            return {}
+        protected = self.protected_by
+        by_persistent_unit = {name: protected[name] for name in protected if not self._retention.is_pass_through(name)}
+        return needed_producers(self._needs, by_persistent_unit)
+
+    # 2. Released units
+
+    def pass_on_producers(self, unit: str, document: DesiredUnit) -> set[str]:
+        """If a released unit is a pass-through unit, record its producers in its persistent consumers.
+
+        `data` then records `server`, and still protects it after `ready` is gone. Return the consumers for which this
+        is the run's first change.
+        """
+        first_changed: set[str] = set()
+        if not self._retention.is_pass_through(unit):
+            return first_changed
+        ledger = self._ledger
+        producers = producers_of(document, ledger.observed_of(unit))
+        remaining_consumers = self.graph.consumers[unit] - ledger.dropped
+        for name in filter(self._retention.is_persistent, remaining_consumers):
+            consumer = ledger.recorded[name]
+            updated = with_producers(consumer, ledger.observed_of(name), producers)
+            if updated is consumer:
+                continue
+            if name not in ledger.desired:
+                first_changed.add(name)
+            ledger.desired[name] = updated
+        return first_changed
+
+    # 3. Consumers that stop a teardown
+
+    def local_consumers(self, name: str, document: DesiredUnit) -> list[Dependent]:
+        """Return the recorded units of this environment that use a unit, are not leaving, and may have resources."""
+        is_recreated = may_be_recreated(document, self._work.owned)
+        found = []
+        for consumer_name in sorted(self.graph.consumers[name] - self.graph.leaving):
+            consumer = self._ledger.desired_of(consumer_name)
+            if consumer is None or not consumer.unit.uid:  # it never ran, or was removed
+                continue
+            if keeps_only_receipt(consumer, self._work.kinds):  # the tombstone of a pass-through unit
+                continue
+            # `ready` stays recorded only for `data`, which is reported instead.
+            if consumer_name in self.protected_by and self._retention.is_pass_through(consumer_name):
+                continue
+            is_retained = is_tombstone(consumer) or consumer.unit.name in self.protected_by
+            # A unit that is still declared is created again after its teardown. A declared consumer waits for that,
+            # so stopping the teardown would deadlock.
+            if is_recreated and not is_retained:
+                continue
+            found.append(Dependent(consumer.unit.name))
+        return found
+
+    def foreign_consumers(self, name: str, document: DesiredUnit) -> list[Dependent]:
+        """Return a unit's consumers in other environments, including persistent ones behind a pass-through unit."""
+        found = list(self._work.foreign(name))
+        is_recreated = may_be_recreated(document, self._work.owned)
+        local = self._retention.reachable_via_pass_through(name, self.graph.consumers)
+        for pass_through in sorted(filter(self._retention.is_pass_through, local)):
+            for consumer in self._persistent_foreign_consumers(pass_through):
+                # If the unit will be created again, only a tombstone stops its teardown, as in `local_consumers`.
+                if consumer.is_tombstone_with_retain or not is_recreated:
+                    found.append(consumer)
+        return found
+
+    def readers(self, document: DesiredUnit) -> list[Dependent]:
+        """Return the units that stay and whose files name a unit's directory or read its resources.
+
+        nyl derives such a dependency only while the producer is declared, so `graph` lacks it after the removal.
+        """
+        gone = self.graph.leaving | self._ledger.dropped
+        readers = self._work.declared_readers(document, self._ledger.observed_of(document.unit.name))
+        return [reader for reader in readers if reader.unit not in gone]
