@@ -462,6 +462,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
     command = inputs.operation
     # A plan of an operation takes the same form fields as the operation itself.
     form_commands = (*OPERATING, Operation.PLAN) if inputs.operation_name else OPERATING
+    on_pause = "" if inputs.on_pause is OnPause.WARN else inputs.on_pause.value
     # Each row has an input, a value that is truthy if the input is set, and the commands that support it.
     for name, value, *supported in (
         ("allow-teardown", inputs.allow_teardown, Operation.RECONCILE),
@@ -496,7 +497,7 @@ def _check_supported(inputs: ActionInputs, problems: Problems) -> None:
         ("unit", inputs.unit, *form_commands),
         ("id", inputs.id, *form_commands),
         ("from-environment", inputs.from_environment, *form_commands),
-        ("on-pause", inputs.on_pause is not OnPause.WARN, Operation.RECONCILE, Operation.WAIT, *form_commands),
+        ("on-pause", on_pause, Operation.RECONCILE, Operation.WAIT, *form_commands),
     ):
         if value and command not in supported:
             problems.add(_misplaced(name, command, " and ".join(supported)))
