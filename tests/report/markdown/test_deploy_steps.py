@@ -7,7 +7,7 @@ from nyl.core.structs import replace
 from nyl.report.markdown.budget import MarkdownContext
 from nyl.report.markdown.deploy_steps import result_steps
 from nyl.report.markdown.workflow_approvals import waiting_units
-from nyl.report.markdown.workflow_hints import workflow_for
+from nyl.report.markdown.workflow_choice import workflow_for
 
 CONTEXT = MarkdownContext(
     workflows={"nyl-operate": "https://example.com/nyl-operate.yml"},
