@@ -8,8 +8,8 @@ To execute a Terraform unit, for example:
    return an outcome if the unit must stop.
 4. The driver applies the plan. The engine then reads `warnings` and `destroyed`.
 
-Drivers from other packages use only the protocol `ExecutionContext`. The functions after the class offer more to nyl's
-own drivers, and fall back to a default for any other implementation of the protocol.
+Drivers from other packages use only the protocol `ExecutionContext`. Functions such as `is_preview` give nyl's own
+drivers the rest of the class, and fall back to a default for any other implementation of the protocol.
 """
 
 import os
@@ -52,23 +52,30 @@ _DENIED_START = ("permission denied", "fork/exec ")
 
 
 def _discard_output(_line: str) -> None:
-    """The default `sink`."""
+    pass
 
 
-def _skip_restore() -> None:
-    """The default `restore`, for checkouts that cannot change."""
-
-
-def _no_spec() -> None:
-    """The default `other_preview_spec`."""
+def _do_nothing() -> None:
+    pass
 
 
 @dataclass
 class UnitContext:
     """One unit's `nyl.units.driver.ExecutionContext`.
 
-    A *source field* is a spec field that refers to files, which may be in another commit. Mappings such as `roots` are
-    keyed by its JSON Pointer, and use '' for the source commit. The order of the fields is part of the public API.
+    A unit's files are checked out at the source commit, in `checkout`. A spec field that refers to files, such as an
+    image's build context, can name another commit and get a checkout of its own. `checkouts`, `roots`, `commits` and
+    `listings` describe each such *source field*. Their key is the field's JSON Pointer, or '' for the source commit.
+
+    The order of the fields is part of the public API, so they are not grouped below. By purpose, they are:
+
+    * Directories: `checkout`, `temporary`, `shared` and `durable`.
+    * Running tools: `variables`, `sink`, `deadline`, `grace` and `cancellation`.
+    * Masking: `masker`, `named_secrets`, `secret_variables`, `runner_values` and `sensitive_reads`.
+    * Facts for the driver, such as `receipt`, `secrets`, `execution_key` and `is_preview`.
+    * Callbacks into the engine, such as `check_claims`, `check_plan`, `before_effects` and `restore`.
+    * Set by the driver: `warnings`, `destroyed`, `claims_are_empty`, `capture_filter`, `stops_with_sigint`,
+      `is_setting_up` and `is_showing_plan`.
     """
 
     checkout: Path
@@ -80,6 +87,7 @@ class UnitContext:
     checkouts: Mapping[str, Path] = field(default_factory=dict)
     """The directory that each source field's path is relative to."""
     masker: Masker = field(default_factory=Masker)
+    """Holds the values to hide in the tools' output."""
     sink: Sink = _discard_output
     """Receives each masked line of output, without its newline."""
     deadline: float | None = None
@@ -87,8 +95,11 @@ class UnitContext:
     grace: float = GRACE_SECONDS
     """The seconds between asking a tool to stop and killing it."""
     cancellation: CancellationToken = field(default_factory=CancellationToken)
+    """Signals that the run was cancelled, which stops a running tool."""
     warnings: list[Diagnostic] = field(default_factory=list)
+    """Collected by `warn`, for the report."""
     approved_digest: str | None = None
+    """The change digest that a person approved, or None if no specific change was approved."""
     revision: str = ""
     """The commit in `checkout`, if known."""
     receipt: ReceiptFacts = field(default_factory=ReceiptFacts)
@@ -96,24 +107,25 @@ class UnitContext:
     shared: Path | None = None
     """The directory for `cache`. If None, the cache is deleted with `temporary`."""
     source: "SourceProject | None" = None
-    """The project at the source commit, for kinds that render its resources."""
+    """The whole project at the source commit, from which a driver can render manifests. It is not a source field."""
     execution_key: str = ""
+    """During an execution and its plan: the key, as `sha256:` and 64 hex digits."""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The secrets that the driver requested, by key. Tools do not receive them automatically."""
     fingerprint: str | None = None
     """The digest of the unit's inputs other than its spec, if known."""
-    restore: Callable[[], object] = _skip_restore
-    """Resets the checkouts for `start_over`."""
+    restore: Callable[[], object] = _do_nothing
+    """Resets the checkouts for `start_over`. The default suits checkouts that cannot change."""
     roots: Mapping[str, Path] = field(default_factory=dict)
     """The repository root in each source field's checkout."""
     withheld: frozenset[str] = frozenset()
-    """The names of nyl's own environment variables that the unit neither receives nor unsets."""
+    """The names of the variables that nyl has but does not pass on, except those that the unit's spec unsets."""
     check_claims: Callable[[Mapping[str, str]], Failed | None] | None = None
     """Called by `claim`. Returns a failure if the unit must not use the resources."""
     capture_filter: Callable[[bytes], bytes] | None = None
-    """Set by `filtering_capture`."""
+    """Receives each chunk of captured stdout, and returns the part to store. Set by `filtering_capture`."""
     check_plan: Callable[[Planned, Callable[[], str] | None], Failed | AwaitingApproval | None] | None = None
-    """Called by `confirm` to check a plan against approvals and policies."""
+    """Checks a plan against approvals and policies. `confirm` calls it with the plan and its own `text` argument."""
     runner_values: RunnerValues | None = None
     """Masks the runner's `TF_VAR_*` values in a plan's resource addresses."""
     is_setting_up: bool = False
@@ -138,31 +150,39 @@ class UnitContext:
     destroyed: list[ResourceChange] = field(default_factory=list)
     """The driver adds each deletion and replacement that its tool completed, even if the unit fails. Not masked."""
     is_preview: bool = False
+    """Whether the unit's environment is a preview."""
     obeys_exclusions: bool = True
     """Whether a Terragrunt `exclude` block in the checkout stops the unit.
 
-    A teardown checks out the deployed commit. It ignores that commit's blocks in a preview, and if the engine has
-    already checked the blocks in the current commit.
+    This is False only in a teardown, which checks out the commit that was last deployed. That commit's block does not
+    count if the engine has already checked the block in the current commit, or if the unit belongs to a preview.
     """
-    other_preview_spec: Callable[[], Mapping[str, Any] | None] = _no_spec
-    """Renders the executing unit's spec as if its preview had another name, to find image tags that previews share."""
+    other_preview_spec: Callable[[], Mapping[str, Any] | None] = _do_nothing
+    """During an execution: renders the unit's spec as if its preview had another name.
+
+    An image's driver compares the two specs. A tag that is in both, such as `latest`, is shared with other previews.
+    """
     stops_with_sigint: bool = False
     """The driver sets this if its tools shut down gracefully on SIGINT, as Terraform does."""
     key_with: Callable[[Mapping[str, Any]], str] | None = None
     """During an execution: returns the execution key that the unit would have with other spec fields.
 
-    An image's driver passes `tags` without the environment's name, to get a key that environments share.
+    For example, an image tagged `1.0-dev` in `dev` and `1.0-prod` in `prod` has two keys. Its driver passes
+    `{"tags": ["1.0-{environment}"]}` to get one key, by which both environments can find the same image.
     """
     commits: Mapping[str, str] = field(default_factory=dict)
     """During an execution: each source field's commit."""
     listings: "Mapping[str, TreeListing]" = field(default_factory=dict, repr=False)
     """During an execution: all files in each of the `commits`, even if only the unit's inputs are checked out."""
     sensitive_reads: tuple[str, ...] = ()
-    """The names of the sensitive outputs in the Terraform states that the unit reads."""
+    """The names of the sensitive outputs in other units' Terraform states that this unit reads, for masking."""
     watching_reads: Callable[[], AbstractContextManager[None]] = nullcontext
-    """Implements the function `watching_reads` below."""
+    """Returns a context manager that warns if a Command reads tracked files that its `spec.files` does not cover."""
     is_showing_plan: bool = False
-    """Marks output as part of a plan. The driver sets it, and `confirm` clears it unless the plan awaits approval."""
+    """Whether the output belongs to a plan at which the unit may still stop. The engine labels each line with it.
+
+    The driver sets it before it prints the plan, and `confirm` clears it unless the plan awaits approval.
+    """
 
     def __post_init__(self) -> None:
         self._scratch.mkdir(mode=0o700, exist_ok=True)
@@ -239,6 +259,7 @@ class UnitContext:
         from nyl.core.process.supervision import ToolCall
         from nyl.core.process.tools import NOEXEC_FIX, is_noexec, run_tool
 
+        # The transcript masks the output. `lines` then forwards it to `sink`, and keeps its end for error messages.
         transcript = Transcript(lines, self.masker)
         call = ToolCall(
             argv=tuple(command.argv),
@@ -268,7 +289,11 @@ class UnitContext:
         return replace(result, last_line=tail[-1] if tail else "", last_lines=tail, last_output=lines.text)
 
     def located(self, path: str, source: str = "") -> Path:
-        """Resolve a path in the checkout of the source field `source`. A leading slash starts at its root."""
+        """Return where a path from the spec is on disk. A path with a leading slash starts at the repository root.
+
+        The argument `source` is the JSON Pointer of the source field that has the path, and is unrelated to
+        `self.source`. By default, the path is in `checkout`.
+        """
         directory = self.checkouts[source] if source else self.checkout
         if path.startswith("/"):
             return self.roots.get(source, directory) / path.lstrip("/")
@@ -297,9 +322,11 @@ class UnitContext:
     def confirm(
         self, plan: Callable[[], PlanOutcome], text: Callable[[], str] | None = None
     ) -> Failed | AwaitingApproval | None:
-        """Check a change with `check_plan`, or else against `approved_digest`. Return None if the unit may proceed.
+        """Ask whether the driver may apply its change. Return None if so, or else the outcome for the driver to return.
 
-        `text` produces a plan's text on demand, if that is expensive. It is called only if the unit may not proceed.
+        `plan` computes the change, and is called only if there is a `check_plan` or an `approved_digest` to check it.
+        If the plan's readable text is expensive to produce, the driver leaves it out and passes the function `text`.
+        The engine calls that only if the unit stops, to show the plan in the report.
         """
         stopped = self._check_change(plan, text)
         if not isinstance(stopped, AwaitingApproval):
@@ -320,7 +347,11 @@ class UnitContext:
         return None if planned.digest == self.approved_digest else AwaitingApproval(planned.digest)
 
     def claim(self, resources: Mapping[str, str]) -> Failed | None:
-        """Report the resources that the unit is about to use. Text that contains a secret is stored as its digest."""
+        """Report the resources that the unit is about to use. Return a failure if it must not use them.
+
+        `resources` maps each name to an instance ID, such as a Terraform state's lineage, or to '' if the resource does
+        not exist yet. A name or ID that contains a secret is stored as its digest.
+        """
 
         def storable(text: str) -> str:
             return digest(text) if self.masker.reveals(text) else str(text)
@@ -378,9 +409,10 @@ def _only_secrets(masker: Masker) -> Masker:
 
 @contextmanager
 def filtering_capture(context: ExecutionContext, keep: Callable[[bytes], bytes]) -> Iterator[None]:
-    """Limit memory use: the callback `keep` gets each unmasked chunk of captured stdout, and returns what to store.
+    """Limit the memory that `run(capture_stdout=True)` uses during the block.
 
-    Other implementations of `ExecutionContext` capture all output.
+    The argument `keep`, which is unrelated to the function `keep`, gets each unmasked chunk of stdout and returns the
+    part to store. Other implementations of `ExecutionContext` capture all output.
     """
     if not isinstance(context, UnitContext):
         yield
@@ -428,9 +460,9 @@ def private_folder() -> AbstractContextManager[Path]:
 
 
 def keep(left: Path, place: Path) -> None:
-    """Save the file that a tool `left` in its checkout as the new file `place`. Raises OSError.
+    """Copy the file `left`, which a tool left in a temporary checkout, to the permanent path `place`.
 
-    Only this user can read the copy, and it is synced to disk.
+    Only this user can read the copy, and it is synced to disk. Raises OSError, also if `place` already exists.
     """
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     place.touch(mode=0o600, exist_ok=False)

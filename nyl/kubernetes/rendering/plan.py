@@ -1,15 +1,22 @@
 """Determine which Releases a target renders, and with which inputs. The result is unrelated to `nyl plan`.
 
-A *target* is a DeploymentTarget, such as `staging`. It renders Releases for one cluster, and publishes the manifests to
-a Git branch. It selects ApplicationGroups, or *groups*. A group, such as `shop`, has the Releases in one directory of
-the project, or of another repository if the group is *remote*. Rendering `staging` takes three steps:
+Suppose that a project declares these three resources:
 
-1. `plan_target` finds its groups and their Releases, such as `shop/web`.
-2. `TargetPlan.inputs` resolves its *bindings*. Each gives one input of a Release a value, such as `{value: 3}`, or
-   says where to read one, such as `fromFile`.
-3. `release_jobs` returns a *job* for each Release, with all that is needed to render it. `compiler.py` runs the jobs.
+* The DeploymentTarget `staging`, a *target*. It names a cluster, and the Git branch that receives the manifests.
+* The ApplicationGroup `shop`, a *group*, which `staging` selects by its labels. Its `source` is a directory of the
+  project, or of another repository if the group is *remote*.
+* The Release `web`, in that directory. Its *address* is `shop/web`, and it declares the input `replicas`.
 
-All steps read the project's files and declarations through a `RenderSession`.
+Rendering `staging` then takes three steps:
+
+1. `plan_target` finds `shop` and `shop/web`, and returns them as a `TargetPlan`.
+2. `TargetPlan.inputs` gets the value of `replicas` from the target's *binding* for that input. A binding is a value,
+   such as `{value: 3}`, or says where to read one, such as `fromFile`, `fromGit` or `fromUnit`.
+3. `release_jobs` returns a *job* for `shop/web`: its files, its inputs and the cluster's settings. `compiler.py` runs
+   the jobs to produce the manifests.
+
+All steps use one `RenderSession`. Its `tree` has the project's files, from a commit or the working tree, and its
+`declarations` are the Kubernetes resources in those files, such as the three above.
 """
 
 import hashlib
@@ -44,34 +51,85 @@ from nyl.project.resources import RepositoryLocation, resolve_repository
 from nyl.project.unreadable import Unreadable
 
 
+def plan_target(session: RenderSession, target: DeploymentTarget) -> "TargetPlan":
+    """Find the groups that a target selects, and their Releases.
+
+    Raises NylError if a group is invalid, the target overlaps another one (NYL-TARGET-OVERLAP), or a Release's name or
+    file is used twice (NYL-RELEASE-TAKEN).
+    """
+    problems = Problems()
+    effective = effective_target(session.declarations, target)  # adds its Cluster, Argo CD instance and values
+    project_url = own_place(session.repository)
+    for overlap in overlaps_of(target, session.declarations.targets.values(), project_url):
+        problems.add(overlap)
+    # A group's spec can contain templates, which are rendered with this target's values.
+    spec_cache = GroupSpecCache(session.known, effective)
+    selected = render_groups(session.declarations, effective, problems, spec_cache.spec)
+    problems.raise_any()
+    enabled = {name: group for name, group in selected.items() if group.enabled}
+    remote = RemoteReleases(session)
+    local_releases = session.declarations.releases
+
+    def releases_of(group: ApplicationGroup) -> Mapping[str, ReleaseDocument]:
+        return remote.documents(group) if group.source.is_remote else local_releases
+
+    def tree_of(group: ApplicationGroup) -> WholeTree:
+        remote_repository = remote.source(group)
+        return remote_repository.tree if remote_repository else session.tree
+
+    releases = group_releases(enabled.values(), releases_of)
+    # Warn if the target selects no group, or a group has no Release. A missing directory is an error instead.
+    missing_directories: list[NylError] = []
+    warnings = (
+        *empty_selector(session.declarations, target),
+        *empty_groups(enabled.values(), releases, tree_of, missing_directories.append),
+    )
+    return TargetPlan(
+        session=session,
+        target=effective,
+        groups=enabled,
+        disabled=frozenset(selected) - frozenset(enabled),
+        releases=releases,
+        remote=remote,
+        warnings=warnings,
+        missing_sources=tuple(missing_directories),
+    )
+
+
 class TargetPlan(Struct, frozen=True, dict=True):
     """The groups and Releases of one target."""
 
     session: RenderSession
     target: EffectiveTarget
+    """The DeploymentTarget (`target.target`), its Cluster, Argo CD instance and template variables (`context`)."""
     groups: Mapping[str, ApplicationGroup]
     """The enabled groups, by name."""
     disabled: frozenset[str]
     """The names of the groups that the target selects, but that are disabled."""
     releases: Mapping[ReleaseAddress, GroupRelease]
+    """Each Release's declaration (`document`) and its group."""
     remote: RemoteReleases
     """Reads the files of remote groups."""
     warnings: tuple[Diagnostic, ...] = ()
     missing_sources: tuple[NylError, ...] = ()
-    """An error for each group whose directory is missing. The manifests can then be compared, but not written."""
+    """An error for each group whose directory is missing. `nyl diff-tree` only warns, but writing the tree fails."""
 
     def unreadable(self) -> Iterator[Unreadable]:
-        """Yield the declarations that could not be read, so that their manifests are not removed by mistake."""
-        # `foreign` includes the documents of unknown API groups.
+        """Yield the files and documents that may declare a Release or a group, but that nyl could not read.
+
+        A Release with a typo in its `apiVersion` looks as if it was deleted. The caller checks these entries before it
+        removes that Release's manifests.
+        """
+        # `foreign=True` adds the documents whose `apiVersion` nyl does not know, such as a Release with `apps/v1`.
         yield from self.session.project.unreadable(foreign=True)
         for group in self.groups.values():
             yield from self.remote.unreadable(group)
-        # These files were read as Git stores them, because their Git filter is not set up.
+        # These files need a Git filter that is not set up, so nyl saw only their stored form. List each one once.
         yield from dict.fromkeys(self.session.unfiltered)
 
     @cached_property
     def folders(self) -> dict[ReleaseAddress, str]:
-        """The directory of each Release's manifests, relative to the target's `pathPrefix` on its branch."""
+        """Where each Release's manifests go, relative to the target's directory on its branch (`pathPrefix`)."""
         return {
             address: release_folder(release.group.output_path, release.document.name)
             for address, release in self.releases.items()
@@ -79,32 +137,36 @@ class TargetPlan(Struct, frozen=True, dict=True):
 
     @property
     def binding_context(self) -> BindingContext:
-        """The context for resolving the target's bindings."""
+        """The target, with the repositories and directories against which its bindings are resolved."""
         session = self.session
-        own_url = own_place(session.repository)  # identifies the project's own repository
+        project_url = own_place(session.repository)
         repositories = session.declarations.repositories
         folders = frozenset(self.folders.values())
-        return BindingContext.within(session.project, self.target.target, repositories, folders, own_url)
+        return BindingContext.within(session.project, self.target.target, repositories, folders, project_url)
 
     def inputs(self, open_state: Callable[[], PublicationState], units: UnitValues | None = None) -> ResolvedInputs:
         """Return the values of all Releases' inputs.
 
-        `open_state` opens the files that the target has already published, not nyl's state. `units` has the values for
-        `fromUnit` bindings, which are rejected without it.
+        `open_state` opens the target's branch, for bindings that read a file which is already published there. It is
+        unrelated to nyl's state. `units` has the values for `fromUnit` bindings, which are rejected without it.
         """
         context = replace(self.binding_context, units=units)
         documents = {address: release.document for address, release in self.releases.items()}
         return resolve_inputs(context, documents, self.disabled, input_sources(self.session, open_state))
 
     def sources(self) -> dict[str, str]:
-        """Return the SHA-256, by path, of nyl.toml and of the files that declare the target and what it uses."""
+        """Return the SHA-256, by path, of the configuration files on which the target's manifests depend.
+
+        These are nyl.toml and the files that declare the target, its Cluster, its Argo CD instance, its groups, their
+        Argo CD projects and the repositories that it uses. The caller adds the Releases' own files.
+        """
         declarations = self.session.declarations
         target = self.target
         locations = [target.target.location, target.cluster.location, target.argocd.location]
         for group in self.groups.values():
             locations.append(group.location)
-            definition = declarations.projects.get(group.project_ref or "")
-            locations.append(definition.location if definition else None)
+            argocd_project = declarations.projects.get(group.project_ref or "")
+            locations.append(argocd_project.location if argocd_project else None)
         used = set(self._repositories())
         locations += [
             resource.location for resource in declarations.repositories.values() if resource.repository in used
@@ -124,49 +186,11 @@ class TargetPlan(Struct, frozen=True, dict=True):
                 yield resolve_repository(binding.get("fromGit", {}), self.session.declarations.repositories)
 
 
-def plan_target(session: RenderSession, target: DeploymentTarget) -> TargetPlan:
-    """Render the templates in a target's groups, and find the groups' Releases.
-
-    Raises the errors of invalid groups, NYL-TARGET-OVERLAP and NYL-RELEASE-TAKEN.
-    """
-    problems = Problems()
-    effective = effective_target(session.declarations, target)  # adds its Cluster, Argo CD instance and values
-    own_url = own_place(session.repository)
-    for overlap in overlaps_of(target, session.declarations.targets.values(), own_url):
-        problems.add(overlap)
-    specs = GroupSpecCache(session.known, effective)
-    rendered = render_groups(session.declarations, effective, problems, specs.spec)
-    problems.raise_any()
-    enabled = {name: group for name, group in rendered.items() if group.enabled}
-    remote = RemoteReleases(session)
-    local_releases = session.declarations.releases
-
-    def releases_of(group: ApplicationGroup) -> Mapping[str, ReleaseDocument]:
-        return remote.documents(group) if group.source.is_remote else local_releases
-
-    def tree_of(group: ApplicationGroup) -> WholeTree:
-        return (remote.source(group) or session).tree
-
-    releases = group_releases(enabled.values(), releases_of)
-    missing_directories: list[NylError] = []
-    warnings = (
-        *empty_selector(session.declarations, target),
-        *empty_groups(enabled.values(), releases, tree_of, missing_directories.append),
-    )
-    return TargetPlan(
-        session,
-        effective,
-        enabled,
-        frozenset(rendered) - frozenset(enabled),
-        releases,
-        remote,
-        warnings,
-        tuple(missing_directories),
-    )
-
-
 def input_sources(session: RenderSession, open_state: Callable[[], PublicationState]) -> InputSources:
-    """Return the readers of the files that bindings name. `open_state` is called only if a binding needs it."""
+    """Return the reader for the files that bindings name: in the project, another repository or the target's branch.
+
+    `open_state` opens that branch, and is called only if a binding needs it.
+    """
     tree = session.tree
     vendor = session.vendor_folder
     return ProjectSources(tree, session.git_files, session.carry_files, open_state, session.artifacts, vendor)
@@ -189,16 +213,20 @@ class _JobFactory:
         self._excluded_directories = excluded_source_directories(plan.session)
 
     def job(self, release: GroupRelease, values: Mapping[str, Any] | None) -> ReleaseJob:
+        """Create the job of a Release. `values` are its inputs, or None if it declares none."""
+        # `files` locates the Release's file and those that it includes. `project` says where to find charts and
+        # components. For a remote group, both come from its repository.
         remote = self._plan.remote.source(release.group)
         if remote is None:
-            source = BundleSource(self._plan.session.tree, release.document, self._excluded_directories)
+            files = BundleSource(self._plan.session.tree, release.document, left_out=self._excluded_directories)
+            project = self._project
         else:
-            source = BundleSource(remote.tree, release.document, (), remote.shown)
-        project = remote.project if remote else self._project
+            files = BundleSource(remote.tree, release.document, left_out=(), origin=remote.shown)
+            project = remote.project
         cluster = self._plan.target.cluster
         return ReleaseJob(
             address=release.address,
-            source=source,
+            source=files,
             project=project,
             templates=self._templates.with_inputs(values),
             destination=release.destination,
@@ -207,41 +235,51 @@ class _JobFactory:
             cluster=cluster.name,
             preview=self._preview_scope(release),
             marks_large_objects=release.group.marks_large_objects,
-            key=self._cache_key(release, source, project, values),
+            key=self._cache_key(release, files, project, values),
         )
 
     def _preview_scope(self, release: GroupRelease) -> PreviewScope | None:
+        """Return the preview that the Release is rendered for, or None for an ordinary target."""
         target = self._plan.target.target
+        # A preview renders its own copy of a declared target. `copy_of` is the name of the original.
         belongs_to_preview = bool(target.copy_of)
         return PreviewScope.of(target.name, release) if belongs_to_preview else None
 
     def _cache_key(
         self,
         release: GroupRelease,
-        source: BundleSource,
+        files: BundleSource,
         project: ExpansionProject,
         values: Mapping[str, Any] | None,
     ) -> str:
-        """Hash a job's settings and the file that declares its Release. A cached rendering is found by this key."""
+        """Return the key under which the job's result is cached: a hash of its settings and the Release's own file.
+
+        Included files and charts are known only after rendering, so the cache compares those separately.
+        """
         cluster = self._plan.target.cluster
-        entry = source.tree.entry(source.entry_file)
+        release_file = files.tree.entry(files.entry_file)
+        content_id = release_file.oid if release_file else ""
         preview = self._preview_scope(release)
         return digest_of(
             [
                 str(release.address),
-                [source.entry_file, entry.oid if entry else "", source.origin, source.left_out],
+                [files.entry_file, content_id, files.origin, files.left_out],
                 [self._context_digest, values, release.destination, cluster.kube_version, cluster.api_versions],
                 [project.folder, project.components_search_paths, project.helm_chart_search_paths],
                 project.aliases,
-                preview.external if preview else None,
+                preview.external if preview else None,  # the namespaces that the group declares as `External`
                 release.group.marks_large_objects,
             ]
         )
 
 
 def excluded_source_directories(session: RenderSession) -> tuple[str, ...]:
-    """Return the cache, vendor and rendered output directories, without trailing slashes. Include globs skip them."""
+    """Return the directories that a Release's `include` patterns skip, without trailing slashes.
+
+    These hold nyl's cache, vendored files and rendered manifests.
+    """
     tree = session.tree
-    rendered_indexes = tree.files((INDEX,))  # each directory of rendered output has a `_nyl/index.json`
+    # A directory of rendered manifests is recognized by its `INDEX` file, `_nyl/index.json`.
+    rendered_indexes = tree.files((INDEX,))
     excluded = excluded_directories(rendered_indexes, tree.project_folder, session.project.config)
     return tuple(folder.rstrip("/") for folder in excluded)
