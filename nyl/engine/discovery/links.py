@@ -5,7 +5,7 @@ producer of `app`. If both would own the same state, they are disabled, and so a
 would close a cycle is omitted. Each such problem is added to the unit's *reviews*, which a person must check.
 
 A proposed unit is `enabled` unless a review disables it. Independently, it `is_selected` unless the -e or DIR argument
-of `nyl discover` leaves it out. An unselected unit is written to its file, but does not run.
+of `nyl discover` leaves it out. An unselected unit does not run, even if its file is written.
 
 `state_owners` locates the states of the project's existing units, and `link_units` then completes the proposed ones.
 """
