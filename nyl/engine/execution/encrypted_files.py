@@ -38,7 +38,7 @@ def guarded(
     """Call `act`, which runs the unit's driver, and return its outcome.
 
     `errors` maps each encrypted file to an error. If the unit opens a file, it fails with that file's error. The
-    outcome of an uncertain unit or of `nyl exec` (`UnitOperation.NATIVE`) is not replaced.
+    outcome of an uncertain unit or of a manual command (`UnitOperation.NATIVE`) is not replaced.
     """
     may_have_effects = not _starts_read_only(driver, operation)
     guard = _Guard(errors, context.restore, may_have_effects=may_have_effects, deletes=removes_encrypted_files(driver))
@@ -54,7 +54,7 @@ def guarded(
     if failure is None:
         return outcome
     if operation is UnitOperation.NATIVE:
-        # The exit code and state changes of `nyl exec` must be reported as they are.
+        # The exit code and state changes of a manual command, such as `nyl exec`, must be reported as they are.
         return outcome
     if isinstance(outcome, Uncertain):
         # Reporting a failure instead would hide that the unit's effects are unknown.

@@ -30,7 +30,7 @@ def is_suspect(
     2. No other unit is failing, has a `stopped` plan that awaits approval, or has a change.
     3. A unit that depends on it is failing, such as a smoke test, and no other unit's change explains that failure.
 
-    `needs` maps each unit to its producers. `has_change` returns whether the rollback changes a unit, or already has.
+    `needs` maps each unit to its producers. `has_change` returns whether a unit has a deployed or pending change.
     """
     others = (name for name in needs if name != unit)
     has_other_work = any(name in failing or name in stopped or has_change(name) for name in others)

@@ -111,8 +111,8 @@ def _without_producers(unit: CheckedUnit, omitted: Collection[str]) -> CheckedUn
         # An address without an environment refers to the unit's own.
         return tuple(each for each in addresses if each.environment is not None or each.unit not in omitted)
 
-    # An omitted producer is one whose remote state the unit reads. It is listed in `followed`, and can also be in
-    # `inferred`, `depends_on` and `needs`, so remove it from all four.
+    # An omitted producer is not required: the unit only reads its resources, such as a remote state. It is listed in
+    # `followed`, `inferred`, `depends_on` and `needs`, so remove it from all four.
     old = unit.rendered
     rendered = replace(old, depends_on=kept(old.depends_on), followed=kept(old.followed), inferred=kept(old.inferred))
     return replace(unit, rendered=rendered, needs=unit.needs.difference(omitted))

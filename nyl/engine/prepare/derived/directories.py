@@ -8,9 +8,9 @@ Suppose that the files of `app` contain `dependency "net" { config_path = "../ne
 3. With one owner, `app` gets the entry `{unit: net, rerun: true}`, so it waits for `net` and runs again after it.
    Otherwise it gets a warning, and is deployed without the dependency.
 
-If `app` gets no entry, or `net` is in another environment, the directory is also *protected*: it is listed in the spec
-field `dependsOnDirectories` of `app`, which stops the teardown of `net`. Deleting the file that declares `net` would
-otherwise remove the dependency, and allow that teardown while `app` still reads it.
+If `app` gets no entry, or nyl finds `net` in another environment, the directory is also *protected*: it is listed in
+the spec field `dependsOnDirectories` of `app`, which stops the teardown of `net`. Deleting the file that declares `net`
+would otherwise remove the dependency, and allow that teardown while `app` still reads it.
 
 *Written* dependencies are those in the user's spec: `dependsOn` and references to other units. This module reads no
 state and starts no deployment tool.
