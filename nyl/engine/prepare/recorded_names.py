@@ -85,8 +85,8 @@ class RecordedNames:
     def used_as(self, producer: Producer, commits: Collection[str]) -> set[str]:
         """Return the current names of the units that a consumer may use as its recorded `producer`.
 
-        The consumer was deployed from one of `commits`. For the producer `net`, the result is `{"lan"}` for A, and
-        `{"lan", "net"}` for A and C. An unknown name in this environment is returned unchanged.
+        The consumer was deployed from one of `commits`. For a producer `net` without a uid, the result is `{"lan"}` for
+        A, and `{"lan", "net"}` for A and C. An unknown name in this environment is returned unchanged.
         """
         if producer.uid in self._names_by_uid:
             return {self._names_by_uid[producer.uid]}

@@ -11,7 +11,7 @@ else the default branch. See docs/concepts/how-nyl-works.md. A run calls:
 
 Other functions are separate from these steps:
 
-* `newer_tips` finds the commits that were pushed to the source commit's branch after it.
+* `newer_tips` finds the tips to which the source commit's branch has moved on.
 * `uncommitted_notice` warns a run from HEAD about uncommitted changes that would affect it. With --worktree, a run
   deploys those changes as a temporary commit, the *snapshot*. See `check_snapshot_source` and `snapshot_notice`.
 """

@@ -81,7 +81,7 @@ class Workspace:
         """The installed drivers, by unit kind."""
         self.objects = ObjectReader(repository)
 
-        # Other modules fill these attributes, to share data for the rest of the command.
+        # Modules use the attributes from here to `preview_path` to share data for the rest of the command.
         self.optional_fetches = OptionalFetches()
         """Limits the time that the command loses on fetches that it can do without."""
         self.watched_refs = WatchedRefs()

@@ -112,8 +112,8 @@ class Stages:
 
         Of two records with the same commit, the one that the target deployed must come first. A record is *unused* if
         it was replaced before any reconcile, and then follows the next older deployed record. If v2 is unused, the
-        history v3, v2, v1 becomes v3, v1, v2. An unused record that was a rollback or overrode a rejection may repeat
-        the commit of any older record, so it comes last.
+        history v3, v2, v1 becomes v3, v1, v2. An unused record that was a rollback or overrode one may repeat the
+        commit of any older record, so it comes last.
         """
         postponed: list[PromotionRecord] = []
         unused_rollbacks: list[PromotionRecord] = []
@@ -269,7 +269,7 @@ class Stages:
         """Find a stored summary that has the attestation, and was made for `commit` or one of its ancestors.
 
         Without one, callers read the stage's whole history: in a path's first promotion, for a newly declared
-        attestation, and in a rollback to a version older than every summary. They also do so if that was rewritten.
+        attestation, and in a rollback to a version older than every summary. A rewritten history is also read in full.
         """
         records = chain([check.record] if check.record else [], islice(self.history(check.path), _SEARCHED_RECORDS))
         for record in records:

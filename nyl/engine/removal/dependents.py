@@ -126,7 +126,7 @@ class ForeignDependents:
 
     @property
     def is_for_preview(self) -> bool:
-        """Whether `environment` is a preview, which no other one can use. `is_preview` only means a dry run."""
+        """Whether `environment` is a preview, which no other one can use. `self.is_preview` means a dry run."""
         return self.environment in self.environments and self.environments[self.environment].is_preview
 
     def remains(self, user: Dependent) -> bool:

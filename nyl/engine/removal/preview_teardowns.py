@@ -74,7 +74,7 @@ class PreviewTeardowns(Struct, dict=True):
     complete_removal: CommandLine | None = None
     """The running command, such as `nyl preview down`, if it must leave no resources behind.
 
-    An error's fix tells the user to repeat this command. With None, a unit that looks shared is always released.
+    An error's fix tells the user to repeat this command. With None, no unit becomes `doubtful`.
     """
     doubtful: dict[str, NylError] = {}
     """Command -> its error, if its resources look shared but may be the preview's own. Only with `complete_removal`."""
