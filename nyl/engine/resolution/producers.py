@@ -114,7 +114,7 @@ class Unavailable(Struct, frozen=True):
     fix: str = ""
     """The step that makes a producer in another environment readable, if waiting does not."""
     is_lasting: bool = False
-    """Whether the producer stays unreadable until the project is edited, for example because it was removed."""
+    """Whether no reconcile of the producer's environment, as it is declared now, makes it readable."""
     is_selected: bool = False
     """Whether this command also deploys or plans the producer's environment. `reason` is from its `UpstreamOutcome`."""
 

@@ -153,7 +153,7 @@ def with_dependency_runs(
 
 
 def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the ID of the last run of a `rerun: true` dependency, or None if its receipt is missing or too old.
+    """Return the ID of the run that wrote a producer's receipt, or None if the receipt is missing or too old.
 
     Earlier nyl versions recorded no `dependency_runs`. Counting their runs as new would rerun consumers on an upgrade.
     """

@@ -142,7 +142,7 @@ def held_detail(document: DesiredUnit | None, observed: ObservedUnit | None, obs
     """Describe a held unit's condition, pending teardown, pending change and repair, in that order.
 
     An example is "a teardown is pending; a change is pending at <commit>". If the unit has none of the four, return
-    `obstacle`, the caller's explanation of why the unit cannot run.
+    `obstacle`, such as the reason that the unit cannot be resolved.
     """
     pending = document.hold.pending if document and document.hold else None
     condition = observed.condition if observed else None

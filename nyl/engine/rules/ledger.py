@@ -75,10 +75,7 @@ StoredArtifact = Callable[[StateSnapshot, str, str], Data]
 
 
 class Ledger(Struct, dict=True):
-    """Accumulates a run's results. `snapshot` is not modified, except for renames.
-
-    The fields up to `dropped` hold the units' records. The later ones keep the run's other findings.
-    """
+    """Accumulates a run's results. `snapshot` is not modified, except for renames."""
 
     snapshot: StateSnapshot
     stored_artifact: StoredArtifact

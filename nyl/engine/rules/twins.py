@@ -5,8 +5,8 @@ Suppose that a commit renames `db` to `store` without `movedFrom`, and both have
 
 `has_same_teardown` recognizes a twin among the declared scripts. If both have claims, these decide. Otherwise nyl
 guesses that scripts with equal "teardown inputs" (`teardown`, `values` and `env`) are twins. The exception is a script
-whose two "steps", `command` and `teardown`, both read its own name. With `createdb $NYL_UNIT` and `dropdb $NYL_UNIT`,
-`db` and `store` have separate databases.
+whose two "steps", `command` and `teardown`, both read a name that differs: the unit's or the environment's. With
+`createdb $NYL_UNIT` and `dropdb $NYL_UNIT`, `db` and `store` have separate databases.
 
 The guess misses a rename that also changes the teardown inputs, or whose steps both use `$NYL_UNIT` only for a log
 file. No regular expression can determine what a script deletes, so such a case calls for `claims`, not for a new rule.
