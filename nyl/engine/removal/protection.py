@@ -52,17 +52,29 @@ _FindEffect = Callable[[str, DesiredUnit], LeavingEffect]
 class _Work(Protocol):
     """The fields of a run's `LifecycleWork` that are needed here."""
 
-    permissions: Permissions
-    """The run's options, such as --allow-dependents."""
-    owned: Mapping[str, Kind]
-    """The units that the environment still selects."""
-    kinds: RecordedKinds
-    """Knows whether a recorded unit has a teardown."""
-    foreign: Callable[[str], tuple[Dependent, ...]]
-    """Returns a unit's direct consumers in other environments."""
-    others: ForeignDependents | None
-    """Answers all further questions about other environments."""
-    declared_readers: FindReaders
+    @property
+    def permissions(self) -> Permissions:
+        """The run's options, such as --allow-dependents."""
+
+    @property
+    def owned(self) -> Mapping[str, Kind]:
+        """The units that the environment still selects."""
+
+    @property
+    def kinds(self) -> RecordedKinds:
+        """Knows whether a recorded unit has a teardown."""
+
+    @property
+    def foreign(self) -> Callable[[str], tuple[Dependent, ...]]:
+        """Returns a unit's direct consumers in other environments."""
+
+    @property
+    def others(self) -> ForeignDependents | None:
+        """Answers all further questions about other environments."""
+
+    @property
+    def declared_readers(self) -> FindReaders:
+        """Finds the consumers that only the declarations show."""
 
 
 class Protection:
