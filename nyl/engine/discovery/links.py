@@ -19,9 +19,9 @@ from nyl.core.structs import replace
 from nyl.engine.discovery.terragrunt import TERRAGRUNT_STATE, TerragruntRoot
 from nyl.engine.discovery.units import ExistingUnit, ProposedUnit, Proposer, with_reviews
 from nyl.engine.model.references import cycle_of, dependency_order
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.discovery import PROGRAMS
 from nyl.units.terraform.review import AdoptionProblem
+from nyl.units.terraform.root_module import RootModule
 
 
 class StateProducer(Struct, frozen=True):

@@ -24,11 +24,11 @@ from nyl.units.terraform.analysis.configuration import (
     Module,
     read_backend_files,
 )
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.analysis.values import is_known
 from nyl.units.terraform.credentials import provisioners, unauthenticated_providers
 from nyl.units.terraform.discovery import LOCK_FILE, SAMPLES
 from nyl.units.terraform.ownership import required_settings
+from nyl.units.terraform.root_module import RootModule
 
 _CONFIGURED_BY_VARIABLES = ("cloud", "remote", "http", "pg", "kubernetes", "consul")
 """Backends whose location can come from environment variables."""

@@ -14,9 +14,9 @@ from nyl.engine.discovery.job_variables import (
 )
 from nyl.engine.discovery.terragrunt import TerragruntRoot
 from nyl.project.github_settings import GitHubSettings
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.layouts.deployments import AtlantisProject, RootDeployment
 from nyl.units.terraform.review import AdoptionProblem, review_requirements, review_warnings
+from nyl.units.terraform.root_module import RootModule
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 WORKFLOW = ".github/workflows/deploy.yml"

@@ -17,8 +17,8 @@ from nyl.engine.discovery.secret_lists import secret_list_warnings
 from nyl.project.config import load_config
 from nyl.units.outcomes import Failed, FailureCategory
 from nyl.units.remedies import plan_remedy
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.layouts.deployments import RootDeployment
+from nyl.units.terraform.root_module import RootModule
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 WORKFLOW = ".github/workflows/deploy.yml"

@@ -8,8 +8,8 @@ import yaml
 from nyl.engine.discovery.templates import enabled_environments, fields_yaml, unit_yaml, with_enabled_environment
 from nyl.engine.discovery.units import ProposedUnit, TargetEnvironments
 from nyl.project.templating.templates import Templates, TemplateText
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.review import AdoptionProblem
+from nyl.units.terraform.root_module import RootModule
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 

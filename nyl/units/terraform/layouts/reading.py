@@ -15,7 +15,6 @@ from nyl.core.yaml.io import load_documents
 from nyl.project.files.paths import ancestor_directories
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import automatic_var_files, read_backend_files
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.discovery import SAMPLES, Role, source_files
 from nyl.units.terraform.layouts import atlantis
 from nyl.units.terraform.layouts.argument_files import VARIABLE_SUFFIXES
@@ -23,6 +22,7 @@ from nyl.units.terraform.layouts.deployments import ArgumentFile, RootFacts, que
 from nyl.units.terraform.layouts.inference import Layout
 from nyl.units.terraform.layouts.names import words
 from nyl.units.terraform.review import REGENERATE
+from nyl.units.terraform.root_module import RootModule
 
 _TERRAFORM_SUFFIXES = (*VARIABLE_SUFFIXES, ".tfbackend")
 # Argument files also have generic names, such as `prod.hcl` or `backend-dev.conf`. So do files with other purposes,

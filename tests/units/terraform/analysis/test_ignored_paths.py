@@ -2,8 +2,8 @@
 
 import pytest
 
-from nyl.units.terraform.analysis.root_module import RootModule
 from nyl.units.terraform.review import review_ignored_files
+from nyl.units.terraform.root_module import RootModule
 from tests.units.terraform.analysis.test_input_discovery import tree_of
 
 FILES = {".gitignore": "dist/\n*.zip\n/vendor\n!kept.zip\n", "src/a.js": "", "out/.gitignore": "*\n!.gitignore\n"}
