@@ -82,7 +82,7 @@ class CommitWriter:
             on_slow=lambda: repository.on_wait("waiting for the commit signer"),
         )
         if result.code != 0:
-            # Stop signing temporary commits, because the run still has to save its results and release the lease.
+            # Stop requiring signatures, because the run still has to save its results and release the lease.
             signing.is_required = False
             raise NylError(
                 Code.GIT_FAILED,

@@ -1,7 +1,7 @@
 """Discover a Git repository, identify its remote, and run commands in it.
 
-`Repository.discover` finds the project's repository. `open_bare` opens a *mirror*, which is nyl's bare copy of another
-repository, such as a submodule. Both start Git through a `Gateway`, which fixes its environment variables.
+`Repository.discover` finds the project's repository. `open_bare` opens another Git directory, such as a *mirror*: nyl's
+bare copy of another repository. Every `Repository` starts Git through a `Gateway`, which sets its environment.
 """
 
 import os

@@ -190,7 +190,7 @@ class _Thread:
         return Upserted(CommentOutcome.UPDATED, comment.html_url)
 
     def create(self, body: str) -> Upserted:
-        """Create the comment, with at most two requests.
+        """Create the comment, in at most two attempts.
 
         GitHub may have created it even if its response is unclear, so look for the comment before trying again.
         """

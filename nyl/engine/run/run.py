@@ -279,7 +279,7 @@ class EarlyEnd(Struct, frozen=True):
     unrecorded: frozenset[str] = frozenset()
     """The units whose results could not be pushed."""
     error: NylError | None = None
-    """The error from releasing the lease, if that failed too. It is reported after `cause`, which stopped the run."""
+    """The error from releasing the lease, if that failed too. The error that stopped the run is `cause`."""
     saved: SavedCopy | None = None
     """The local copy of a run that could not push."""
     continuation: CommandLine | None = None

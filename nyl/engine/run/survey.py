@@ -359,7 +359,7 @@ def _survey_rules(
     if not start.planning:
         return rules
     # A plan covers the units in `only`, or all if that is None. Like its run, it lets them repeat an outdated
-    # test, which is one that passed before a dependency ran again.
+    # test, which is one whose dependency has run since its result.
     return replace(rules, planned=only, retested=only)
 
 

@@ -121,7 +121,7 @@ def _equivalent_kustomization(
     edited = _with_overrides(original, draft, source, checkout)
     expected = access.build(source_directory, {source_file: write(edited).encode()})
     release_directory = posixpath.dirname(release_file)
-    base = posixpath.relpath(f"/{source_directory}", f"/{release_directory}")  # such as `../../apps/web`
+    base = posixpath.relpath(f"/{source_directory}", f"/{release_directory}")  # such as `../../../apps/web`
     overlay = _with_overrides({"resources": ["."]}, draft, source, checkout)  # `_relocated` turns "." into `base`.
     for candidate in (overlay, edited):
         content = write(_relocated(candidate, "", base, source_directory, checkout)).encode()
