@@ -7,10 +7,10 @@ indirect, as in this chain, where tearing down `server` would destroy the data:
     ready     is a script that waits for `server`, and has neither Retain nor a teardown
     server    has a teardown
 
-`data` is *persistent*: its resources outlast its removal. So is a tombstone with resources. `ready` is a *pass-through*
-unit, with no resources to protect. It only passes the protection of `data` on to `server`.
+Retain makes `data` *persistent*, like a tombstone with resources. `ready` is a *pass-through* unit. It protects no
+producer itself, but `data` protects `server` through it; see `rules/retention.py`.
 
-`Teardowns.decide` builds a `Protection`, and uses it in this order:
+`Teardowns` builds a `Protection` in `decide`, and uses it in this order:
 
 1. `protected_by` and `protectors_of` tell which leaving units must stay recorded, and which producers they protect.
 2. `pass_on_producers` keeps `data` connected to `server` if `ready` is released.

@@ -119,7 +119,7 @@ def _shared_resources(deletions: Deletions, document: DesiredUnit, stop: Stop) -
         if_unrelated = Sentence(f"correct `spec.claims` of {look_alike.address}")
     fix = Sentence(_forget_step(environment, unit), "; if the two units are unrelated, ", if_unrelated)
     message = Sentence(_skipped_because(environment, unit), "unit ", stop.text)
-    # After a guess, also advise declaring `spec.claims`.
+    # After a guess about a script, also advise declaring `spec.claims`.
     return message, with_claims_hint(fix, document, look_alike)
 
 

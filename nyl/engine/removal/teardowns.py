@@ -9,13 +9,13 @@ Suppose that `app` uses `db`, and a commit removes both. A run with --allow-tear
 5. `advance` returns `db`, which no longer waits for `app`.
 
 If another writer changes the state meanwhile, the run keeps its `LifecycleWork`, and repeats from step 2. A plan calls
-`Teardowns.preview`, which decides without starting anything. Elsewhere, "preview" means a preview environment.
+`Teardowns.preview`, which decides without starting anything. Otherwise, "preview" here is a preview environment.
 
 Before step 2, the run has confirmed that the source removed the units (`removal_checks.py`), and that no newer commit
 restores them (`engine/run/newer_tip.py`). A run with --unit tears nothing down.
 
 A teardown must pass four more checks before it starts. Its `TeardownStatus` is READY or says why it waits, and
-`teardown_warnings.py` tells the user what to do about it.
+`teardown_warnings.py` and `teardown_waits.py` tell the user what to do about it.
 
 1. `rules.teardown.decide_teardown` checks the unit and the other leaving units:
 
@@ -25,7 +25,7 @@ A teardown must pass four more checks before it starts. Its `TeardownStatus` is 
        HAS_DEPENDENTS     It is such a producer, and `nyl teardown --all` keeps the resources of its consumer.
        FAILED, UNCERTAIN  It needs `nyl recover`, because its last attempt is not safe to repeat.
        UNREQUESTED        It needs `nyl teardown --unit`, because it may delete another unit's resources. It is a
-                          script that never succeeded, or appears to have been renamed.
+                          script that never succeeded, or appears to share its resources, as after a rename.
        UNPERMITTED        It needs --allow-teardown.
        UNREADY            It would leave resources behind, so it needs --allow-incomplete.
        UNAPPROVED         It needs an approval, is outside the reviewed plan, or waits for a newer commit.

@@ -120,7 +120,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
 
 
 def _resolution_errors(finished: FinishedRun) -> tuple[Diagnostic, ...]:
-    """Return the errors in the inputs of the units that the report shows."""
+    """Return the errors and warnings from resolving the units, limited by --unit or --leaving."""
     only = finished.only
     if finished.leaving_only:
         only = frozenset(report.unit for report in finished.shown)

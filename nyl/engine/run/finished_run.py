@@ -75,7 +75,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
 
     @cached_property
     def verdicts(self) -> tuple[UnitReport, ...]:
-        """A row for every declared or leaving unit, even if the report hides it. The units that started come first."""
+        """The declared units' rows and `_deletion_rows`, even if the report hides them. Started units come first."""
         undeclared = sorted(self._deletion_rows.keys() - self.prepared.units.keys())
         order = (*self.prepared.order, *undeclared)
         rows = {name: self._deletion_rows.get(name) or self._declared_row(name) for name in order}
@@ -87,7 +87,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
 
     @property
     def shown(self) -> tuple[UnitReport, ...]:
-        """The rows that the report shows. --unit and --leaving hide the rows of the units that they leave out."""
+        """The rows that the report shows. With --unit, those of the selected, imported and drifted units."""
         imported = self.ledger.takeover.touched
         if self.leaving_only:
             return tuple(row for row in self.verdicts if row.unit in self._deletion_rows or row.unit in imported)
