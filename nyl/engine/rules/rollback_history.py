@@ -71,8 +71,7 @@ def commit_before(history: History, ancestry: Ancestry, commit: str, run: PastRu
 def _restorable_runs(history: History, ancestry: Ancestry, replaced: PastRun | None) -> Iterator[PastRun]:
     """Yield the runs that deployed other execution keys than `replaced`, except those that were rolled back."""
     replaced_keys = replaced.execution_keys() if replaced else {}
-    # A rollback with --source leaves a pause, and any other leaves a promotion. The runs come newest first, so these
-    # collect the rollbacks that may have undone each run.
+    # The runs come newest first, so these collect the pauses and promotions of the rollbacks that may have undone each.
     pauses: dict[str, Pause] = {}
     rollbacks: dict[int, PromotionRecord] = {}
     for run in history.runs():

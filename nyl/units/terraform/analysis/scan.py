@@ -285,7 +285,7 @@ def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence
         yield from _built_archive_warnings(reads)
     if request.spec["checkout"] == "files":
         yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
-    # A listed file that the scan did not find itself is presumably one that an unknown path refers to.
+    # If no fully known path refers to a listed file, assume that an unknown path does.
     lists_other_files = not reads.required.issuperset(request.listed)
     yield from path_warnings(reads, lists_data=lists_other_files)
 

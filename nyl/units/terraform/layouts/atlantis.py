@@ -88,7 +88,7 @@ def _deployment(
     name = str(project.get("name") or "")
     project_workspace = str(project.get("workspace") or "default")
     version = str(project.get("terraform_version") or "").removeprefix("v")
-    # Atlantis sets these variables for every step.
+    # The variables that steps can refer to.
     shell_variables = {
         "WORKSPACE": project_workspace,
         "PROJECT_NAME": name,

@@ -51,7 +51,7 @@ def discover_terragrunt_inputs(
         possible=frozenset(config.reads.possible).union(*(module.possible for module in modules)),
         warnings=tuple(sorted(warnings, key=lambda warning: (str(warning.location), warning.message))),
         has_outside_inputs=_has_outside_inputs(config) or any(module.has_outside_inputs for module in modules),
-        exclusion=find_exclusion(config),  # why `terragrunt run --all` would skip the unit, which nyl then holds
+        exclusion=find_exclusion(config),  # why `terragrunt run --all` skips, or may skip, the unit
     )
 
 
@@ -133,7 +133,7 @@ def _module_spec(spec: Mapping[str, Any], directory: str) -> Mapping[str, Any]:
     """Return the spec of a Terraform unit that runs the module in `directory` directly.
 
     Terragrunt passes its inputs as `TF_VAR_*`. The analysis assumes that a variable in `env.optional` can have any
-    value, so it does not rely on the module's defaults.
+    value, and not only the module's default.
     """
     return {**spec, "source": {"path": f"/{directory}"}, "env": {"optional": ["TF_*"]}}
 
