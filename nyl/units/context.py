@@ -292,7 +292,7 @@ class UnitContext:
         """Return where a path from the spec is on disk. A path with a leading slash starts at the repository root.
 
         The argument `source` is the JSON Pointer of the source field that has the path, and is unrelated to
-        `self.source`. By default, the path is in `checkout`.
+        `self.source`. By default, the path is in `checkout`. Without an entry in `roots`, a leading slash is ignored.
         """
         directory = self.checkouts[source] if source else self.checkout
         if path.startswith("/"):

@@ -115,7 +115,7 @@ class TargetPlan(Struct, frozen=True, dict=True):
     """An error for each group whose directory is missing. `nyl diff-tree` only warns, but writing the tree fails."""
 
     def unreadable(self) -> Iterator[Unreadable]:
-        """Yield the files and documents that may declare a Release or a group, but that nyl could not read.
+        """Yield the files and documents that nyl could not read, in the project and its remote groups.
 
         A Release with a typo in its `apiVersion` looks as if it was deleted. The caller checks these entries before it
         removes that Release's manifests.

@@ -5,9 +5,9 @@
 
 A spec that is a Jinja template cannot be validated until it is rendered, so such a document has two partial schemas:
 
-                                    Without the spec    The rendered spec    The whole document
-    A unit                          envelope_schema     spec_schema          unit_schema
-    Another kind, such as Release   literal_schema      rendered_schema      resource_schema
+                          Without the spec    The rendered spec    The whole document
+    A unit                envelope_schema     spec_schema          unit_schema
+    An ApplicationGroup   literal_schema      rendered_schema      resource_schema
 
 The module has three parts: parsing and validation, the schemas, and the lists of kinds with errors for unknown ones.
 """
@@ -176,7 +176,7 @@ def resource_display_name(value: Mapping[str, Any]) -> str:
 
 
 def _validator(schema: Mapping[str, Any]) -> Any:
-    """Return the schema's first validator again. Keying by `id` is safe because built-in schemas are never freed."""
+    """Return a cached validator. Keying by `id` is safe because built-in schemas are never freed."""
     from nyl.core.schemas import Validator
 
     return _VALIDATORS.setdefault(id(schema), Validator(schema))

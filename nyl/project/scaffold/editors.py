@@ -21,7 +21,7 @@ from nyl.project.editing.resources import Edit, apply_edit, check_creatable
 from nyl.project.scaffold.editor_schemas import configuration_schema, resources_schema
 from nyl.project.units import UnitKind, UnitKinds
 
-# The suffix is not `.json`, because nyl searches such files for resources, and Argo CD searches them for manifests.
+# The suffix is not `.json`, because every release of nyl searches such files for resources, and Argo CD for manifests.
 RESOURCES_SCHEMA = ".nyl-schemas/resources.jsonschema"
 SETTINGS_SCHEMA = ".nyl-schemas/settings.jsonschema"
 

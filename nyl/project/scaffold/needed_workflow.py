@@ -54,7 +54,6 @@ def needed_workflow(files: Mapping[str, bytes], project: Project) -> NeededWorkf
     if name is None:
         return None
     permissions = called_permissions(files, name, Location(project.config.file))
-    # An approval in these environments skips the call, because it deploys a promoted commit instead of the branch.
     promoted = sorted(key for key, environment in project.environments.items() if environment.source.promotion_path)
     return NeededWorkflow(name, permissions, tuple(promoted))
 
