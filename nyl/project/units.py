@@ -188,7 +188,7 @@ class RenderedUnit(Struct, frozen=True):
 
     # The remaining fields are empty after rendering. The engine sets them when it analyzes the unit's files.
     # A Terragrunt `dependency` block makes its producer `derived`. A `terraform_remote_state` block makes its producer
-    # `followed`, and also `inferred` unless the unit already depends on it.
+    # `followed`, unless `dependsOn` sets `rerun` for it, and also `inferred` unless the unit already depends on it.
     derived: tuple[UnitAddress, ...] = ()
     """The producers that the unit's files require by directory, with addresses relative to its environment."""
     followed: tuple[UnitAddress, ...] = ()

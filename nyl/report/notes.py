@@ -4,8 +4,8 @@ The notes are a rename, the reason that the unit runs or waits, a warning about 
 
     renamed from `web`; `app/main.py` changed; deployed with nyl 1.2.0
 
-A unit's report has a `reason` to run, and a `detail` about its verdict, such as an error. It has a `wait` if it only
-waits for its producers, and a `stop` if something else keeps it from running, such as a hold or a missing approval.
+A unit's report has a `reason` to run, and a `detail` about its verdict, such as an error. Its `stop` says why it does
+not run, such as a hold or a missing approval. If it only waits for its producers, it also has a `wait`.
 `reason_text` words both the reason and the detail for people, and `detail_text` only the detail.
 
 Every renderer calls `row_notes`. The result is plain text with names in backticks, and still needs escaping.

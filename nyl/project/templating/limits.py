@@ -56,7 +56,7 @@ _SAFE_GLOBALS = ("range", "dict", "namespace", "joiner", "cycler")
 # Jinja filters that are removed. The output of the unstable ones can vary, which would change execution keys.
 _UNSTABLE_FILTERS = ("random", "pprint")
 _MARKUP_FILTERS = ("urlize", "xmlattr")
-# The filters that `limited` inserts. The names are arbitrary, but their space keeps templates from calling them.
+# The filters that `limited` inserts. The space in their names keeps templates from calling them with `|`.
 _COUNT_LOOP = "nyl step"
 _CHARGE_INPUT = "nyl weighed"
 

@@ -3,7 +3,7 @@
 For example, `render_specs` renders `timeout: {{ values.timeout }}` with an environment's values. `SpecChecker` parses
 the result, adds the kind's defaults and validates it. `SpecLines` finds the line of an invalid field in the template.
 
-This module is imported only if a rendering is not cached, or to locate a field with `spec_line`.
+`render_units` imports this module only if a rendering is not cached.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
