@@ -3,7 +3,7 @@
     Declarations.of(project)             # all resources
     declared_target(project, "prod")     # one DeploymentTarget, even if other resources are invalid
 
-Clusters, DeploymentTargets, ArgoCDInstances and AppProjectDefinitions cannot contain templates, and are loaded in full.
+Clusters, DeploymentTargets, ArgoCDInstances and AppProjectDefinitions are never templated, and are loaded in full.
 An ApplicationGroup's spec stays unrendered. Of a Release, only the metadata and `spec.inputs` are loaded.
 """
 

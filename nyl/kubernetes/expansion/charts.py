@@ -1,8 +1,8 @@
 """Load the Helm charts and the files of RemoteManifests that a Release needs for rendering.
 
 For a chart such as `web` 1.2.3 of `https://charts.example.com`, `Charts.chart` asks `Artifacts` for a cached or
-vendored archive. If there is none, `Downloads` fetches it with Helm or Git. The dependencies that the chart lacks are
-then added in memory, like `helm dependency build`. `Charts.remote_file` loads a file likewise, over HTTPS.
+vendored archive. If there is none, `Downloads` fetches it with Helm. `Charts.remote_file` loads a file likewise, over
+HTTPS. A chart directory, local or from Git, gets its missing dependencies in memory, like `helm dependency build`.
 """
 
 import gzip

@@ -120,8 +120,8 @@ def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey
             case [kind, namespace, name]:
                 keys[file] = ObjectKey(kind, namespace, name)
             case [kind, name]:
-                # The path has no namespace. If the target has a CRD of this API group, nyl would have added one to a
-                # namespaced object, so this one is cluster-scoped. Otherwise, assume the destination namespace.
+                # The path has no namespace. nyl adds one if the kind's CRD says it is namespaced. So with a CRD of
+                # this API group, assume that the object is cluster-scoped. Otherwise, assume the destination namespace.
                 is_cluster_scoped = kind.partition(".")[2] in defined_groups
                 keys[file] = ObjectKey(kind, "" if is_cluster_scoped else destination, name)
     return keys

@@ -3,7 +3,7 @@
 The tree's index, `_nyl/index.json`, lists the files that nyl owns and the source files that they were rendered from.
 For example, after the Release `web` is deleted, the update removes the files of `web` that the index lists.
 
-If `web` has delete hooks, its files stay so that Argo CD can run them. The index then lists them as *kept*, not owned.
+If Argo CD must run delete hooks for `web`, the files of `web` stay. The index then lists them as *kept*, not owned.
 
 Call `tree_update` to plan, and `TreeUpdate.check` before writing. The check also protects against accidental removals:
 if `web` only seems deleted because its `apiVersion` has a typo, the update is rejected.

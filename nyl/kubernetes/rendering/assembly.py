@@ -340,7 +340,6 @@ def unknown_kinds(releases: Collection[RenderedRelease]) -> Iterator[Diagnostic]
 
 
 def _kinds_of_unknown_scope(releases: Iterable[RenderedRelease]) -> set[KindName]:
-    # `open_kinds` has each kind that is not built in, with the scope from its CRD, or None if there is no CRD.
     return {kind for release in releases for kind, scope in release.open_kinds.items() if scope is None}
 
 

@@ -3,8 +3,8 @@
 For example, a group's source may be the directory `releases` of a team's repository. `RemoteReleases.source` fetches
 the commit, and `documents` parses the Releases in that directory.
 
-These Releases receive the DeploymentTarget's `values`, but cannot access the project's files or its bindings of Release
-inputs. The nyl.toml at their repository's root configures chart lookup.
+These Releases receive the DeploymentTarget's `values` and the inputs that it binds. They cannot read the project's
+files or the target's `spec.releaseInputs`. The nyl.toml at their repository's root configures chart lookup.
 """
 
 from collections.abc import Iterator

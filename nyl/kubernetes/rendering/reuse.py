@@ -2,7 +2,7 @@
 
 For example, a new CI runner has an empty cache, and would otherwise render every chart after an edit to the README.
 
-1. When a unit publishes, `release_record` records each Release that uses a tool or a download in `_nyl/index.json`. One
+1. When a unit publishes, `release_record` creates a record of each reusable Release for `_nyl/index.json`. The record's
    digest covers both the Release's dependencies (values, files, downloads, tool versions) and its result.
 2. The next run reads the dependencies without running the tools. `PublishedReleases.restore` adds the published files
    as the result, and computes the digest again. If it differs, the Release is rendered.

@@ -39,7 +39,7 @@ TREE = "@tree/"
 FILE = "@file/"
 """Key prefix of a remote file that is vendored by itself, and not as part of a `TREE`."""
 LINK = "@link/"
-"""Key prefix of the target of a symlink that rendering has followed."""
+"""Key prefix of the target of a symlink that was followed, in the vendor snapshot and in a tree's index."""
 _TITLES = {
     CHART: "the chart",
     KUSTOMIZATION: "the kustomization",
