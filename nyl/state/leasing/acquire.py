@@ -167,8 +167,7 @@ def prepare_lease(access: StateAccess, request: RunRequest, replaced: Leftovers 
 def _has_passed_deadline(lease: Lease | None, runs: Mapping[str, RunRef], now: Instant) -> bool:
     """Return whether the lease or a run is still marked as active, but has passed its deadline at `now`.
 
-    A fast clock would then take a live run for a dead one. Always False for a lease that is not HELD, such as a broken
-    one.
+    Such a run may still be alive if this machine's clock is fast. Always False for a lease that is not HELD.
     """
     if lease is not None and lease.state is not LeaseState.HELD:
         return False
@@ -348,7 +347,7 @@ class _Acquisition:
         return lead
 
     def _is_available(self, assessment: LeaseAssessment) -> bool:
-        """A dead run blocks an operation that does not import it. A live run blocks every operation."""
+        """A live run blocks every operation. A dead run with something to import blocks those that do not import."""
         return assessment.importable if self._request.imports else assessment.free
 
     def _report_wait(self, assessment: LeaseAssessment) -> None:
