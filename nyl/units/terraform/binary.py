@@ -114,7 +114,7 @@ _VERSION_MANAGERS = {
 }
 """Each version manager -> (its possible root directories, the paths of an executable in a root).
 
-`installed_versions` fills in the placeholders, with a result such as `/home/me/.tenv/OpenTofu/1.9.0/tofu`.
+`installed_versions` fills in the placeholders, with a result such as `$HOME/.tenv/OpenTofu/1.9.0/tofu`.
 """
 _ANY_VERSION = "[0-9]*.[0-9]*.[0-9]*"
 _MAX_LISTED = 8

@@ -86,7 +86,7 @@ class HeldOutput:
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
     def after_progress(self, line: bytes) -> str | None:
-        """Show the progress messages of `plan`, and keep everything from the first blank line on."""
+        """Show the progress messages of `plan`, and keep all from the first blank line on. Returns as `hold` does."""
         if self.data or not line.strip():
             return self.hold(line)
         if self._progress is None:

@@ -100,7 +100,7 @@ def missing_stack_units(units: Sequence[StackUnit], stack_file: str, declared: C
 def wrapped_directories(tree: SourceTree, files: Sequence[str]) -> Iterator[str | None]:
     """Yield the directory of each local module or template that Terragrunt runs.
 
-    A source that does not resolve to a path in the repository yields None, which matches no directory.
+    A local source that does not resolve to a path in the repository yields None, which matches no directory.
     """
     for config in _configs(tree, files):
         yield from _local_directories(tree, config.sources)
