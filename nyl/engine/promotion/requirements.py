@@ -52,8 +52,8 @@ def missing_evidence(
             if recorded := state.results.get(scope, {}).get(name):
                 soak_start = max(soak_start, recorded.at)  # the soak time follows the last required result
             else:
-                (report,) = document_reports([name], state.unit_attestations.get(scope))
-                missing.append(f"attestation {scope_label(scope)}/{name} {pending_clause(report)}")
+                (pending,) = document_reports([name], state.unit_attestations.get(scope))
+                missing.append(f"attestation {scope_label(scope)}/{name} {pending_clause(pending)}")
     if missing or not requirements.soak_time:
         return tuple(missing)
     return tuple(_missing_soak_time(state, soak_start, requirements.soak_time, now, drifts))
@@ -92,21 +92,21 @@ def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
 
 def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]) -> str:
     """Return how to record a pass for the failed attestations in `rejections`, or if none, for all that lack a pass."""
-    failed = {(each.scope, each.name) for each in rejections if isinstance(each, FailedAttestation)}
+    rejected = {(each.scope, each.name) for each in rejections if isinstance(each, FailedAttestation)}
     passed = {(each.scope, each.name) for each in recorded_evidence(state) if each.result is AttestationResult.PASS}
-    result = f"--result pass --expect-revision {state.settled.source_commit[:12]}"
+    pass_options = f"--result pass --expect-revision {state.settled.source_commit[:12]}"
     commands = []
-    advice: list[str] = []
+    rerun_hints: list[str] = []
     for scope, name in _declared(state):
-        attestation = (scope_label(scope), name)
-        lacks_pass = attestation not in passed
-        needs_test = (attestation in failed) if failed else lacks_pass
+        label_and_name = (scope_label(scope), name)
+        lacks_pass = label_and_name not in passed
+        needs_test = (label_and_name in rejected) if rejected else lacks_pass
         if not needs_test:
             continue
         if scope == ENVIRONMENT_SCOPE:
-            commands.append(f"`nyl attest -e {source} --name {name} {result}`")
+            commands.append(f"`nyl attest -e {source} --name {name} {pass_options}`")
         elif (unit := state.desired(scope)) and name in declared_names(unit.spec, external=True):
-            commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {result}`")
+            commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {pass_options}`")
         else:  # The unit's driver reports the result.
             may_have_verify_step = unit is None or may_verify(unit.unit.kind, unit.spec)
             # Suppose that B fails, a rollback to A passes, and C reverts B. C keeps the pass of A, and `nyl verify`
@@ -114,8 +114,8 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
             verifiable = may_have_verify_step and lacks_pass
             commands.append(driver_retest_commands(source, scope, verifiable=verifiable))
             if unit is not None and unit.unit.kind == SCRIPT_KIND:
-                advice += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))
-    notes = "".join(f" ({note})" for note in dict.fromkeys(advice) if note)
+                rerun_hints += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))
+    notes = "".join(f" ({note})" for note in dict.fromkeys(rerun_hints) if note)
     return Sentence("once the tests pass, run ", listed(dict.fromkeys(commands)), notes)
 
 
@@ -127,18 +127,22 @@ def _missing_soak_time(
     state: SettledState, start: Instant, required: timedelta, now: Instant, drifts: Sequence[Drift]
 ) -> Iterator[str]:
     """Yield a clause unless one period without drift was long enough. Drift restarts the soak time."""
-    until = state.soaked_until(now)
+    unchanged_until = state.soaked_until(now)
     subject = f"soak time of {format_duration(required)}"
     periods = list(soak_periods(start, drifts))
     for begin, end in periods:
-        soaked_until = until if end is None else min(end, until)
-        if begin + required <= soaked_until:
+        period_end = unchanged_until if end is None else min(end, unchanged_until)
+        if begin + required <= period_end:
             return
     if drifts and drifts[-1].cleared is None:
         yield f"drift was recorded at {drifts[-1].found.iso_seconds()}, before the {subject} had passed"
     elif state.ended_at is not None:
-        yield f"the version's deployment ended at {until.iso_seconds()}, before its {subject} had passed"
+        yield f"the version's deployment ended at {unchanged_until.iso_seconds()}, before its {subject} had passed"
     else:
         last_begin, _end = periods[-1]
-        interruption = f", but a live or unimported run stopped it at {until.iso_seconds()}" if until < now else ""
+        interruption = (
+            f", but a live or unimported run stopped it at {unchanged_until.iso_seconds()}"
+            if unchanged_until < now
+            else ""
+        )
         yield f"the {subject} ends at {(last_begin + required).iso_seconds()}{interruption}"

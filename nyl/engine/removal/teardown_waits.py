@@ -67,7 +67,7 @@ def wait_warning(deletions: Deletions, document: DesiredUnit, stop: Stop, reques
         case Cause.LEAVING_CONSUMER:
             message, fix = _leaving_consumer(environment, unit, document, decision)
         case Cause.TEARDOWN_WAIT:
-            message, fix = _teardown_wait(environment, unit, decision, request)
+            message, fix = _consumer_tearing_down(environment, unit, decision, request)
         case Cause.IN_USE:
             message = Sentence(f"unit {unit} of {environment} is not torn down, because it is still ", stop.text)
             fix = _in_use_fix(deletions, unit, decision.dependents, request)
@@ -92,10 +92,10 @@ def _teardown_not_allowed(deletions: Deletions, document: DesiredUnit, stop: Sto
         fix = Sentence("restore its former kind to keep it, ", _forget_step(environment, unit), ", or ", tear_down)
     else:
         why = LEFT_OWNERSHIP_SET
-        keep: tuple[object, ...] = ("restore ", _IT, " in source")
+        how_to_keep: tuple[object, ...] = ("restore ", _IT, " in source")
         if unit in deletions.ledger.rolled_back:  # the checkout still declares the unit, so there is nothing to restore
-            keep = ("commit `deletionPolicy: Retain` for ", _IT)
-        fix = Sentence(tear_down, ", ", *keep, " to keep ", _IT, ", or ", _forget_step(environment, unit))
+            how_to_keep = ("commit `deletionPolicy: Retain` for ", _IT)
+        fix = Sentence(tear_down, ", ", *how_to_keep, " to keep ", _IT, ", or ", _forget_step(environment, unit))
     waits = Sentence(f"unit {unit} of {environment} ", why, "; its teardown waits for ")
     missing_approval = stop.text
     if missing_approval:
@@ -156,7 +156,7 @@ def _leaving_consumer(
     )
 
 
-def _teardown_wait(
+def _consumer_tearing_down(
     environment: str, unit: str, decision: TeardownDecision, request: CommandLine | None
 ) -> tuple[str, str]:
     return (
@@ -176,14 +176,14 @@ def _incomplete_teardown(
 ) -> tuple[str, str]:
     environment = document.unit.environment
     unit = document.unit.name
-    run = request or command("reconcile", environment)
+    base_command = request or command("reconcile", environment)
     return (
         # `readiness` lists the obstacles to a complete teardown that the driver reported.
         f"the teardown of unit {unit} of {environment} was not started because it would be incomplete: "
         f"{'; '.join(document.readiness)}",
         Sentence(
             "keep the unit declared, fix these problems and reconcile it before the teardown; to tear it down anyway, ",
-            advise_command(document, decision.grant, run.with_options(allow_incomplete=True)),
+            advise_command(document, decision.grant, base_command.with_options(allow_incomplete=True)),
             " and check for remaining resources",
         ),
     )
@@ -223,12 +223,12 @@ def _in_use_fix(deletions: Deletions, unit: str, consumers: Sequence[Dependent],
         return Clauses(dependents_fix(environment, unit, consumers), override)
     all_are_in_this_environment = are_local(consumers)
     if all_are_in_this_environment:
-        return _local_consumers_fix(deletions, unit, consumers, override, request)
+        return _same_environment_fix(deletions, unit, consumers, override, request)
     # A consumer that may be leaving another environment should be torn down first, so suggest no override.
     return dependents_fix(environment, unit, consumers)
 
 
-def _local_consumers_fix(
+def _same_environment_fix(
     deletions: Deletions, unit: str, consumers: Sequence[Dependent], override: str, request: CommandLine | None
 ) -> str:
     """Advise on the first consumer that is not a tombstone, or else on forgetting a tombstone."""
@@ -310,10 +310,10 @@ def _override_step(document: DesiredUnit, decision: TeardownDecision, request: C
     environment = document.unit.environment
     # `readiness` lists the obstacles to a complete teardown. If there are any, this run had --allow-incomplete, or the
     # teardown would have stopped earlier. The suggested command needs that option too.
-    run = request or command("reconcile", environment, allow_incomplete=bool(document.readiness))
+    base_command = request or command("reconcile", environment, allow_incomplete=bool(document.readiness))
     # Suggest no approval, because `nyl plan --teardown` shows no digest for a unit that is in use.
     options = decision.grant if request is None else GrantedOptions()
-    step = advise_command(document, options, run.with_options(allow_dependents=True))
+    step = advise_command(document, options, base_command.with_options(allow_dependents=True))
     return Sentence("to tear it down anyway, ", step)
 
 

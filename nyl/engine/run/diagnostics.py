@@ -191,14 +191,14 @@ def _can_keep_receipt(finished: FinishedRun, name: str) -> bool:
     return forward_only_commit(unit.rendered.spec, recorded, observed, unit.driver) is not None
 
 
-def _pause_warnings(finished: FinishedRun, pause: Pause | None) -> list[Diagnostic]:
+def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> list[Diagnostic]:
     """Warn if the environment has a `pause` after the run, or if the run ends a pause by deploying changes."""
     environment = finished.prepared.environment
     has_succeeded = EnvironmentReport(environment.name, finished.shown).exit is Exit.OK
-    if pause is not None:
+    if pause_after_run is not None:
         # `resume_step` may advise a new reconcile. Until the rollback is finished, every command must continue it.
         fix = resume_step(environment) if has_succeeded else f"after the rollback, {source_step(environment.source)}"
-        return [pause_warning(environment.name, pause, fix)]
+        return [pause_warning(environment.name, pause_after_run, fix)]
     ended_pause = finished.pausing.before.pause
     has_changed_units = finished.pausing.has_work
     if ended_pause is None or not has_changed_units:

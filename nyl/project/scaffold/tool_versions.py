@@ -58,10 +58,10 @@ def choose_versions(
     The `preferred` versions take precedence over the repository's version files.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
-    candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]
-    first_choice = candidates[0] if candidates else ""
+    default_candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]
+    first_choice = default_candidates[0] if default_candidates else ""
     exact_versions = set()
-    unit_ranges = []
+    ranges_by_unit = []
     for name, spec in specs:
         read_module = module_reader(kind, spec, folder, read, first_choice)
         version = required_version(kind, spec, folder, read_module, files_in)
@@ -69,20 +69,20 @@ def choose_versions(
             exact_versions.add(version)
         elif has_enabled_unit and not spec.get("enabled", True):
             # Ignore a disabled unit's constraint, so that it cannot downgrade the enabled units.
-            unit_ranges.append((name, _ALL_RELEASES))
+            ranges_by_unit.append((name, _ALL_RELEASES))
         else:
-            unit_ranges.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
+            ranges_by_unit.append((name, accepted_versions(kind, spec, folder, read_module, files_in)))
     oldest_first = sorted(exact_versions, key=_release_order)
-    if oldest_first and not unit_ranges:
+    if oldest_first and not ranges_by_unit:
         return ToolVersions(oldest_first, ())
 
-    default_range = _common_range([accepted for _, accepted in unit_ranges], first_choice)
+    default_range = _common_range([accepted for _, accepted in ranges_by_unit], first_choice)
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
-    default = _default_version(kind, [*candidates, *oldest_first[-1:]], default_range)
-    others = [version for version in oldest_first if version != default]
+    default = _default_version(kind, [*default_candidates, *oldest_first[-1:]], default_range)
+    other_exact_versions = [version for version in oldest_first if version != default]
     # `&` intersects ranges, and an empty range is false. A module that accepts no release at all is not listed.
-    rejecting = {name for name, accepted in unit_ranges if accepted and not accepted & default_range}
-    return ToolVersions([*others, default], sorted(rejecting))
+    rejecting = {name for name, accepted in ranges_by_unit if accepted and not accepted & default_range}
+    return ToolVersions([*other_exact_versions, default], sorted(rejecting))
 
 
 def selected_version(kind: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> str:
@@ -161,7 +161,7 @@ def _releases(version: str) -> VersionRange:
     return VersionRange.parse(version if EXACT_VERSION.fullmatch(version) else f"~> {version}.0")
 
 
-def _common_range(ranges: Collection[VersionRange], selected: str) -> VersionRange:
+def _common_range(ranges: Collection[VersionRange], first_choice: str) -> VersionRange:
     """Return the releases that all ranges contain.
 
     If ranges conflict, as `< 1.6` and `>= 1.9` do, return the `selected` version. Without one, ignore the older range.
@@ -171,8 +171,8 @@ def _common_range(ranges: Collection[VersionRange], selected: str) -> VersionRan
     for accepted in sorted(non_empty, key=lambda releases: releases.end, reverse=True):
         if common & accepted:
             common &= accepted
-        elif selected:
-            return _releases(selected)
+        elif first_choice:
+            return _releases(first_choice)
     return common
 
 
