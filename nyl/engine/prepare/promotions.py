@@ -181,9 +181,9 @@ def applied_sequence(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> 
 def unapplied_records(prepared: PreparedEnvironment, snapshot: StateSnapshot) -> list[PromotionRecord]:
     """Return the records that a reconcile would apply for the first time."""
     stored = snapshot.environment_record
-    applied_after = applied_sequence(prepared, snapshot) or 0
-    applied_before = (stored.applied_promotion_sequence if stored else None) or 0
-    return [record for record in snapshot.promotions.values() if applied_before < record.sequence <= applied_after]
+    newest_to_apply = applied_sequence(prepared, snapshot) or 0
+    last_applied = (stored.applied_promotion_sequence if stored else None) or 0
+    return [record for record in snapshot.promotions.values() if last_applied < record.sequence <= newest_to_apply]
 
 
 def unpromoted_values_notice(prepared: PreparedEnvironment, declared: Environment) -> tuple[Diagnostic, ...]:

@@ -103,16 +103,16 @@ def decide_policy(
     gives way to Teardown under the same condition.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
-    protective = set[DeletionPolicy | None]()
+    policies_in_force = set[DeletionPolicy | None]()
     for commit, policy in (*newest.items(), *recorded):
         if policy is DeletionPolicy.TEARDOWN:
             continue
         is_superseded = any(inherited(commit, later) for later in teardown_commits)
         if not is_superseded:
-            protective.add(policy)
-    if DeletionPolicy.RETAIN in protective:
+            policies_in_force.add(policy)
+    if DeletionPolicy.RETAIN in policies_in_force:
         return DeletionPolicy.RETAIN
-    return None if protective else DeletionPolicy.TEARDOWN
+    return None if policies_in_force else DeletionPolicy.TEARDOWN
 
 
 class RecordedKinds(Struct, frozen=True):

@@ -155,10 +155,10 @@ def _inherits(
     commit: str, settled_position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
     """Return whether a commit follows a failed one, and contains no commit that has passed in between."""
-    failed_before_deployment = settled_position is not None and failure.position >= settled_position  # higher is older
+    failed_before_settling = settled_position is not None and failure.position >= settled_position  # higher is older
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
-    elif failed_before_deployment and not contains(failure.commit, commit):
+    elif failed_before_settling and not contains(failure.commit, commit):
         # Neither commit contains the other. A rebase or squash removes the failed commit from the history, so only the
         # order of deployment remains.
         later_passes = (each for each in passes if each.is_newer_than(failure))

@@ -39,10 +39,10 @@ class EmbeddedRemote:
 
     def push(self, updates: Sequence[RefUpdate], go_on: Callable[[], bool] = always) -> PushResult:
         """Apply the updates atomically, and reject those to checked-out branches. `go_on`, for retries, is unused."""
-        busy = self.checked_out(update.ref for update in updates if update.new != update.expected)
-        if busy:
+        tree_by_ref = self.checked_out(update.ref for update in updates if update.new != update.expected)
+        if tree_by_ref:
             refused = {update.ref: RefStatus.REFUSED for update in updates}
-            return PushResult(refused, {ref: f"it is checked out in {tree}" for ref, tree in busy.items()})
+            return PushResult(refused, {ref: f"it is checked out in {tree}" for ref, tree in tree_by_ref.items()})
         null_oid = self._repository.null_oid
         lines = ["start", *(_update_ref_command(update, null_oid) for update in updates), "prepare", "commit"]
         result = self._repository.git("update-ref", "--stdin", stdin="".join(f"{line}\n" for line in lines).encode())
