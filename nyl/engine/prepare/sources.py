@@ -171,7 +171,7 @@ def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_o
 
     Each tip was read no earlier than the state commit `as_of`.
     """
-    for group in _tip_groups(remote, environment, commit, as_of):
+    for group in _candidate_tip_groups(remote, environment, commit, as_of):
         refs_at_commit = {ref for ref, tip in group if tip == commit}
         other_tips = [(ref, tip) for ref, tip in group if tip != commit]
         if refs_at_commit:
@@ -469,7 +469,7 @@ def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str)
     return protected(remote.branch_names) or protected(remote.listed_at(commit))
 
 
-def _tip_groups(
+def _candidate_tip_groups(
     remote: SourceRemote, environment: Environment, commit: str, as_of: str | None
 ) -> Iterator[list[tuple[str, str]]]:
     """Yield groups of (ref, tip) pairs for the four cases of `newer_tips`. Each is fetched only when it is needed."""

@@ -356,27 +356,28 @@ class Teardowns:
         candidates = [name for name in self._with_status(TeardownStatus.READY) if name not in ended]
         if not candidates:
             return []
-        later_in_this_run = sorted(queued_deletions(self.record.decisions))
-        self._preload([*candidates, *later_in_this_run])
+        queued_behind_consumers = sorted(queued_deletions(self.record.decisions))
+        self._preload([*candidates, *queued_behind_consumers])
         return [name for name in candidates if self._check_start(name)]
 
     def advance(self, name: str) -> Unblocked:
         """Return the units that can continue now that the scheduler has finished a step of a unit.
 
-        The step is its teardown, or the empty step that `_unblock` defers for a unit without one. If the unit is now
-        gone or retained, the result has the producers that waited only for it. Otherwise it can have the unit itself.
+        If `db` has just been torn down, the result has its producer `net`, unless that waits for another consumer too.
+        If `db` needs no teardown, its step was the empty one from `_continue_deletion`, and it is retained or released
+        here. If `db` is still to be torn down, the result can have only `db` itself.
         """
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
             is_done = self._decide_unit(name, unfinished={})
             if not is_done:
-                self._offer(name, unblocked)
+                self._add_if_ready(name, unblocked)
                 return unblocked
         # `_decide_unit` has told the graph which consumers each producer waits for. Strike this unit from those lists.
         no_longer_waiting = self._protection.graph.complete(name, removed=name in self.ledger.dropped)
         for producer in no_longer_waiting:
             if self._is_selected(producer):
-                self._unblock(producer, unblocked)
+                self._continue_deletion(producer, unblocked)
         return unblocked
 
     def converges(self, name: str) -> bool:
@@ -439,17 +440,17 @@ class Teardowns:
         self.record.documents[name] = ended.started.document
         return checkpoint
 
-    def _unblock(self, producer: str, unblocked: Unblocked) -> None:
+    def _continue_deletion(self, producer: str, unblocked: Unblocked) -> None:
         """Continue the deletion of a unit whose last leaving consumer is done."""
         if self.record.effects[producer] is LeavingEffect.TEARDOWN:
             self._decide_unit(producer, unfinished={})
-            self._offer(producer, unblocked)
+            self._add_if_ready(producer, unblocked)
         else:
             # The run may learn of a hold with its next push, so the unit is retained or released only after that.
             # The scheduler runs a deferred step after its push, and then calls `advance`, which does the work.
             unblocked.deferred[producer] = lambda: None
 
-    def _offer(self, name: str, unblocked: Unblocked) -> None:
+    def _add_if_ready(self, name: str, unblocked: Unblocked) -> None:
         """Add a unit to `unblocked` if its teardown may start."""
         status = self.record.decisions[name].status
         if status is TeardownStatus.READY:

@@ -74,7 +74,7 @@ class CheckoutSlot:
 
         Two writes in one clock tick can leave the same stamp, so a scan restores each file from this tick or later.
         """
-        self._root_mode = 0
+        self._new_directory_mode = 0
         """The mode of a new directory, to which all directories are reset."""
         self._change_watch: Watch | None = None
         self._read_watch: Watch | None = None
@@ -183,7 +183,7 @@ class CheckoutSlot:
         if to_restore is None:
             self._scan_and_watch()
         elif to_restore:
-            self._restore_files(to_restore)
+            self._restore_watched_files(to_restore)
 
     def _switch_commit(self, target: _Target) -> None:
         """Move from one whole commit to another. Git writes only the files that differ or are missing."""
@@ -211,7 +211,7 @@ class CheckoutSlot:
         if self._change_watch is None or changes is None:
             return None
         to_restore = {path for path, existed in changes.items() if existed}
-        # `_restore_files` can write only the committed contents of the top-level repository's files.
+        # `_restore_watched_files` can write only the committed contents of the top-level repository's files.
         submodule_prefixes = tuple(f"{submodule.path}/" for submodule in self._submodules)
         if any(path in self._filtered or path.startswith(submodule_prefixes) for path in to_restore):
             return None
@@ -220,7 +220,7 @@ class CheckoutSlot:
         self._change_watch.forget()
         return to_restore
 
-    def _restore_files(self, paths: Collection[str]) -> None:
+    def _restore_watched_files(self, paths: Collection[str]) -> None:
         """Check out and watch these files. They are newer than `_finished_ns`, so a later scan restores them again."""
         listed = b"".join(os.fsencode(path) + b"\0" for path in paths)
         self._checked_git("", "checkout-index", "--force", "--index", "-z", "--stdin", stdin=listed)
@@ -252,7 +252,7 @@ class CheckoutSlot:
 
     def _make_tree(self) -> None:
         self._tree.mkdir()
-        self._root_mode = self._tree.lstat().st_mode
+        self._new_directory_mode = self._tree.lstat().st_mode
 
     def _scan_and_watch(self) -> None:
         self._end_watches()  # The old watch would miss a directory that a unit replaced with a copy.
@@ -260,21 +260,21 @@ class CheckoutSlot:
             pristine = self._pristine_stamps()
             has_missing_files = self._remove_scanned_changes(pristine)
             if has_missing_files:
-                self._restore_all_files()
+                self._restore_missing_files()
             if self._can_watch:
                 self._watch_tree(pristine)
 
     def _remove_scanned_changes(self, pristine: Mapping[str, Stamp]) -> bool:
         """Remove added and modified files, and return whether any files need to be restored."""
-        if self._tree.lstat().st_mode != self._root_mode:
-            self._tree.chmod(stat.S_IMODE(self._root_mode))
+        if self._tree.lstat().st_mode != self._new_directory_mode:
+            self._tree.chmod(stat.S_IMODE(self._new_directory_mode))
         intact = 0
         for path, stamp in scan(self._tree, skipped=self._dot_git_directories).stamps.items():
             expected = pristine.get(path)
             if expected is not None and expected.is_folder and stamp.is_folder:
                 intact += 1
-                if stamp.mode != self._root_mode:
-                    (self._tree / path).chmod(stat.S_IMODE(self._root_mode))
+                if stamp.mode != self._new_directory_mode:
+                    (self._tree / path).chmod(stat.S_IMODE(self._new_directory_mode))
             elif stamp.indexed == expected and stamp.changed < self._finished_ns:
                 intact += 1  # The file has the stamp from the index, and any write would have changed that stamp.
             elif "/" not in path or posixpath.dirname(path) in pristine:
@@ -303,7 +303,7 @@ class CheckoutSlot:
         """Return the repositories by their path in the checkout. The top-level one has an empty path."""
         return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._submodules}
 
-    def _restore_all_files(self) -> None:
+    def _restore_missing_files(self) -> None:
         self._flag_filtered("--no-skip-worktree", available=False)  # `checkout-index` would skip these files.
         for path in self._repositories():
             self._checked_git(path, "checkout-index", "--all", "--force", "--index", "--quiet")

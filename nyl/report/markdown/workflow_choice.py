@@ -121,10 +121,10 @@ class WorkflowChooser:
             return self._approve(line)
         # The next two cases must not deploy the branch's tip, which the workflow from `_by_options` may do.
         if self._selects_kept_commit(line):
-            return self._at_kept_commit(line, options - {"source"})
+            return self._preserving_kept_commit(line, options - {"source"})
         if line.name in COMMANDS_WITH_SOURCE and self.context.chosen_revisions:
             revision = self.context.chosen_revisions.get(line.environment)
-            return self._deploy_revision(revision, line, options - {"source"})
+            return self._deploy_or_rollback_operation(revision, line, options - {"source"})
         return self._by_options(line, options)
 
     def _promote(self, line: CommandLine) -> str | None:
@@ -159,7 +159,7 @@ class WorkflowChooser:
             return False
         return line.values("source") in ([self.kept_commit], [self.kept_commit[:12]])
 
-    def _at_kept_commit(self, line: CommandLine, options: set[str]) -> str | None:
+    def _preserving_kept_commit(self, line: CommandLine, options: set[str]) -> str | None:
         """Return a workflow that leaves `kept_commit` deployed, for a command that has it as its --source."""
         if line.name == "reconcile" and line.has("reapply"):
             # The operation `reapply` runs from the kept commit, but not in the earlier workflows that ignore pauses.
@@ -167,13 +167,15 @@ class WorkflowChooser:
                 return None
             return self._matching_operation(line, options.difference(JOB_FILE_OPTIONS))
         if self.context.chosen_revisions:  # This run is a `deploy` or `rollback`, so continue it.
-            return self._deploy_revision(self.context.chosen_revisions.get(line.environment), line, options)
+            return self._deploy_or_rollback_operation(
+                self.context.chosen_revisions.get(line.environment), line, options
+            )
         if line.is_for_review:  # The command is suggested only for reading a plan, and stays as it is.
             return None
         # `deploy` cannot select units. That is harmless here, because the other units are at the kept commit already.
-        return self._deploy_revision(line.values("source")[0], line, options)
+        return self._deploy_or_rollback_operation(line.values("source")[0], line, options)
 
-    def _deploy_revision(self, revision: str | None, line: CommandLine, options: set[str]) -> str | None:
+    def _deploy_or_rollback_operation(self, revision: str | None, line: CommandLine, options: set[str]) -> str | None:
         """Replace a plan or a reconcile of `revision` with the operation `deploy`, or `rollback` during a rollback."""
         operation = "rollback" if self.context.is_rollback else "deploy"
         if not revision or operation not in self.context.operations:
@@ -206,7 +208,7 @@ class WorkflowChooser:
             return self._job_summary(line.environment)
         # The operation `deploy` runs every unit from the revision, so it is no substitute for --source with --unit.
         if line.name == "reconcile" and options == {"source"}:
-            return self._deploy_revision(line.values("source")[0], line, set())
+            return self._deploy_or_rollback_operation(line.values("source")[0], line, set())
         if line.name == "reconcile" and options <= _LIMITING_OPTIONS:
             return self._usual_deployment(line.environment)
         if line.name == "reconcile" and options <= _APPROVING_OPTIONS | _LIMITING_OPTIONS:
