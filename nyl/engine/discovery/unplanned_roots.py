@@ -276,7 +276,7 @@ def _disabled_unit_warnings(
 
 def _has_separate_plan(project: Project, environment: str, planned_environments: Collection[str]) -> bool:
     """Return whether another CI job plans the environment, and so puts the warning into its own comment."""
-    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()  # the default
+    runs_checked_out_commit = project.environments[environment].source == EnvironmentSource()  # no `spec.source`
     return project.config.github.separate_plans and runs_checked_out_commit and environment not in planned_environments
 
 
@@ -350,7 +350,7 @@ def _stack_blocks(project: Project, workspace: Workspace, commit: str) -> list[S
 
 
 def _changed_stack_files(project: Project, changes: ChangedFiles) -> set[str]:
-    """Return the changed stack files, except those that a unit such as a Command reads, as it may deploy the stack."""
+    """Return the changed stack files. Omit a file that a Command, for example, reads and so may deploy as a whole."""
     changed = changes.named(STACK_FILE)
     if not changed:
         return changed

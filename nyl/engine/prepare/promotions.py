@@ -125,7 +125,7 @@ def recorded_source(states: States, environment: Environment, *, required: bool)
     try:
         snapshot = store.read(cached=True)
     except NylError as error:
-        # HEAD also stands in if the state is unreadable, but not if its remote is unavailable.
+        # If no promotion is required, an unreadable state falls back to HEAD below. An unavailable remote does not.
         if required or workspace.head is None or error.diagnostic.code is Code.REMOTE_UNAVAILABLE:
             raise
         return Source(workspace.head)  # The caller's own read of the state reports the error.

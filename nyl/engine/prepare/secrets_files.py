@@ -3,13 +3,12 @@
 Units receive the secrets of the working tree, because those of the source commit may be revoked by the time of a
 rollback. An outdated checkout would therefore deploy replaced secrets with a newer commit's code.
 
-A run stops if the source commit or the deployed units have a newer value of a secret that it uses. If the checkout is
-only behind a rotation that is not deployed yet, the run warns. Newer values are searched for in the source commit, on
-the checkout's branch and on the default branch.
+Suppose that a run uses `db.password`, which a colleague has rotated on `main`, and this clone has not pulled.
+`check_source` stops the run if it deploys that commit, and `check_deployed` if a unit already has the new password.
+Otherwise, `upstream_warnings` warns.
 
-For example, a colleague rotates `db.password` on `main`, and this clone has not pulled. `check_source` stops a run that
-deploys that commit, `check_deployed` stops one if a unit already has the new password, and otherwise
-`upstream_warnings` warns. No value is decrypted: `SopsFile.versions` returns an ID for each key's value.
+Newer values are searched for in the source commit, on the checkout's branch and on the default branch. No value is
+decrypted: `SopsFile.versions` returns an ID for each key's value.
 """
 
 import os

@@ -94,13 +94,15 @@ def decide_policy(
 ) -> DeletionPolicy | None:
     """Return a unit's deletion policy, or None if it depends on a declaration that cannot be rendered.
 
-    `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
-    in nyl's state, which can add Retain but never cancel it. `inherited(a, b)` returns whether commit b descends from
-    commit a, or the unit already had Retain where the two forked.
+    Suppose that the unit has Retain at commit R, and Teardown at commit T. `inherited(R, T)` returns whether the Retain
+    is in the history of T, because T descends from R or the unit already had Retain where the two forked.
 
-    Retain wins over Teardown, unless the commit with Teardown has inherited the Retain, and so has changed it. A
-    rollback or an old branch that never had the Retain cannot cancel it. A policy that could not be rendered (None)
-    gives way to Teardown under the same condition.
+    * If it is, someone has changed Retain to Teardown, so Teardown applies.
+    * If it is not, T never had the Retain, as in a rollback or on an old branch, so Retain applies.
+
+    `newest` has the policies of the newest declarations, by commit. `recorded` has the source commit and the policy
+    in nyl's state, which can play the part of R but not of T. A policy that cannot be rendered (None) is superseded
+    in the same way as Retain.
     """
     teardown_commits = [commit for commit, policy in newest.items() if policy is DeletionPolicy.TEARDOWN]
     policies_in_force = set[DeletionPolicy | None]()
@@ -118,7 +120,7 @@ def decide_policy(
 class RecordedKinds(Struct, frozen=True):
     """Decides how a unit in nyl's state is removed or retried, from the driver of its kind and its deletion policy.
 
-    Callers add to `policies` and `warnings` as they read the units' declarations.
+    It also collects two results of a run's checks of the leaving units: callers fill `policies` and `warnings`.
     """
 
     driver_of: Callable[[UnitIdentity], Driver | None]
@@ -126,7 +128,7 @@ class RecordedKinds(Struct, frozen=True):
     policies: dict[str, DeletionPolicy] = field(default_factory=dict)
     """The policies that a run took from newer declarations, by uid. They still apply after it rereads the state."""
     warnings: list[Diagnostic] = field(default_factory=list)
-    """Callers add the reasons why the run retains units whose declared policy is Teardown."""
+    """The warnings about units that the run retains although their declared policy is Teardown."""
     retries: bool = False
     """Whether every unit is retried automatically (`CONVERGE`), whatever its driver says, as in a preview."""
 
@@ -223,8 +225,11 @@ def policy_of(spec: Data) -> DeletionPolicy:
 def can_change_policy(document: DesiredUnit) -> bool:
     """Return whether a new declaration can still change a recorded unit's deletion policy.
 
-    The policy is final for a tombstone, unless the unit is only missing from a branch (see `spared_since`). It is also
-    final for a unit without an incarnation, and once the teardown was requested or started (`is_permitted`).
+    The policy is final in three cases:
+
+    * The unit is a tombstone. The exception is a unit that a branch lacks but has not removed (`spared_since`).
+    * The unit has no incarnation, because it has never run or was torn down.
+    * Its teardown was requested or has started (`is_permitted`).
     """
     state_without_hold = document.hold.before if document.hold else document.lifecycle
     is_permanent_tombstone = state_without_hold is LifecycleState.RETAINED and spared_since(document) is None
@@ -303,7 +308,7 @@ def _continuation(
     previous = list[Declaration]()
     other_units = list[Declaration]()
     for parent, documents in parents.items():
-        # If the search stopped at a descendant of this parent, on another branch, `found` lacks the parent.
+        # `_search_back` skips the ancestors of a declaration, so `found` can lack a parent that selects the unit.
         own = found.get(parent) or selected_declaration(unit, documents)
         if own is not None:
             previous.append(own)

@@ -118,12 +118,15 @@ def standing_failure(
     Take a history A, B, C, where `commit` is C, and B has failed. If C was tested, its newest result decides. If not,
     C inherits the failure of B, unless a commit between them has passed.
 
-    If the stage has settled on C, `stored` is the result in its state for that version, and `position` is that state's
-    age, as in `CommitResult.position`. `stored` can be a pass from testing another commit, which clears C in two cases:
+    If the stage has settled on C, `position` is how far back that was, counted like `CommitResult.position`, and
+    `stored` is the result that the stage's state has for C. Otherwise both are None.
 
-    1. The tested commit is not an ancestor of C. For example, a later commit D has passed with the same receipts.
-    2. The pass is newer than the failure, and tested other inputs. Suppose that a rollback to A passes, and C then
-       reverts B. C runs nothing, so it keeps the pass that was recorded for A.
+    A result stays in the state while its unit does not run again, so `stored` can be a pass of another commit than C.
+    That pass clears C in two cases:
+
+    1. The commit that passed is not an ancestor of C. For example, a later commit D has passed with the receipts of C.
+    2. The pass is newer than the failure, and tested other inputs. For example, a rollback to A passes, and C then
+       reverts B. C runs nothing, so it keeps the pass of A.
     """
     newest: dict[str, CommitResult] = {}  # the newest result of each other commit
     for result in results:
@@ -154,13 +157,15 @@ def _is_cleared_by(stored_pass: CommitResult | None, failure: CommitResult, diff
 def _inherits(
     commit: str, settled_position: int | None, failure: CommitResult, passes: Iterable[CommitResult], contains: Contains
 ) -> bool:
-    """Return whether a commit follows a failed one, and contains no commit that has passed in between."""
+    """Return whether a commit follows a failed one, and contains no commit that has passed in between.
+
+    It follows the failed commit if it descends from it, or if the two have diverged and it settled after the failure.
+    """
     failed_before_settling = settled_position is not None and failure.position >= settled_position  # higher is older
     if contains(commit, failure.commit):
         later_passes = (each for each in passes if contains(each.commit, failure.commit))
     elif failed_before_settling and not contains(failure.commit, commit):
-        # Neither commit contains the other. A rebase or squash removes the failed commit from the history, so only the
-        # order of deployment remains.
+        # A rebase or squash removes the failed commit from the history, so only the order of deployment remains.
         later_passes = (each for each in passes if each.is_newer_than(failure))
     else:
         return False
@@ -170,8 +175,10 @@ def _inherits(
 def open_results(commit: str, results: Iterable[CommitResult], contains: Contains) -> list[CommitResult]:
     """Reduce `results` to those that a descendant of `commit` needs for `standing_failure`, newest first.
 
-    These are the "open" failures, which the newest pass in the history of `commit` has not fixed. If there are any,
-    that pass is kept too, because it can clear the failure of a commit that was rebased.
+    Take a history A, B, C, where `commit` is C. If A and C have failed and B has passed, the result is C and B:
+
+    * The failure of A is dropped, because the newest pass, B, descends from it. The failure of C is still "open".
+    * The newest pass is kept while a failure is open, because it can clear the failure of a commit that was rebased.
 
     The other passes are dropped. The reduced list may therefore show a failure that was cleared, but it hides none.
     """
@@ -210,9 +217,9 @@ def records_of(
 def summarize_rollbacks(records: Iterable[PromotionRecord], source: str, paths: tuple[str, ...]) -> RollbackSummary:
     """Return the versions that a path's rollbacks have rejected. `records` are its promotions, newest first.
 
-    This finds the newest record with a valid summary, and applies the later records to that summary. A summary is valid
-    only for the same `source` (the path's source environment) and `paths` (its name and those of the removed paths),
-    because these determine which records count.
+    This finds the newest record with a valid summary, and applies the later records to that summary. `source` is the
+    path's source environment. `paths` has its name and those of the removed paths, whose records it may continue (see
+    `is_record_of`). A summary is valid only if it has the same two, because they determine which records count.
     """
     recent = []
     rejected: tuple[RejectedVersion, ...] = ()
@@ -246,7 +253,7 @@ def _rejected_after(
 
 
 def rejecting_rollback(version: Version, summary: RollbackSummary) -> RejectedVersion | None:
-    """Return the last rollback that left a version, unless the version was promoted again."""
+    """Return the last rollback from a version, unless the version was promoted again."""
     return next((each for each in summary.rejected if _rejects(each, version)), None)
 
 

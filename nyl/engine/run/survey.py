@@ -127,7 +127,7 @@ class Survey(Struct, frozen=True):
 
         Call it last, because it builds that reconcile's transition, which updates the ledger.
         """
-        self.ledger.settle_rest()
+        self.ledger.settle_rest()  # Import the remaining results of dead runs.
         conclusion = Conclusion(
             prepared=self.prepared,
             facts=RunFacts.dry_run(self.prepared.name, self.prepared.source, self.snapshot.desired_commit),
@@ -181,8 +181,9 @@ def resolve_environment(
     """Resolve every declared unit, and prepare `lifecycle` to decide on the leaving ones. This changes `lifecycle`.
 
     `preceding` has the outcomes of the environments that the command ran or planned earlier. A failure there blocks the
-    consumers here. `own` evaluates the units' inputs, and is created from `slots` if omitted. Without slots,
-    fingerprint commands are skipped, and rendered manifests come only from the cache.
+    consumers here. `own` evaluates each unit's own inputs, such as its files, as opposed to its producers' outputs. It
+    is created from `slots` if omitted. Without slots, fingerprint commands are skipped, and rendered manifests come
+    only from the cache.
     """
     workspace = invocation.workspace
     states = invocation.states
@@ -206,7 +207,7 @@ def resolve_environment(
     if own is None:
         own = own_inputs(invocation, prepared, slots, Promotions.of(prepared, snapshot.promotions))
     if slots is not None:
-        own.inputs.evaluate_ahead(units.values(), invocation.slot_count)
+        own.inputs.evaluate_ahead(units.values(), invocation.slot_count)  # Run the fingerprints concurrently.
     source = SourceFacts(
         commit=prepared.source.commit,
         is_older=forks.is_older,
@@ -229,8 +230,11 @@ def resolve_environment(
         rotated=rotations.redeployed_keys if rotations else None,
     )
 
-    # 4. Let the lifecycle find out what stops a teardown: a remaining unit that needs it, or a Terragrunt exclusion.
-    # `lifecycle.run` is the function that tears a unit down. A survey has none.
+    # 4. Give the lifecycle three functions, which it calls later to find out whether a teardown must wait:
+    # * `needs` returns the producers that each remaining unit declares.
+    # * `declared_readers` returns the units that name a resource or the directory of a leaving unit.
+    # * `_excluding_commits` returns the commits in which to look for a Terragrunt exclusion.
+    # A survey is a dry run, because it has no `lifecycle.run`, the function that tears a unit down.
     needs = partial(_declared_needs, prepared, resolver, is_dry_run=lifecycle.run is None)
     lifecycle.use_declarations(needs, partial(declared_readers, workspace, prepared))
     lifecycle.obey_exclusions(workspace, prepared.environment, partial(_excluding_commits, workspace, prepared, ledger))
@@ -245,8 +249,9 @@ def _mark_leaving_units(
     forks: Forks,
     rename_history: RenameHistory,
 ) -> None:
-    # A unit may be missing by accident, or its last declaration may have retained it. A preview's branch is routinely
-    # rewritten, so its history proves neither, and the recorded deletion policies apply.
+    # `check_removals` searches the history, as a unit may be missing by accident or its last declaration may have
+    # Retain. It updates the deletion policies in the ledger, and returns warnings about the units that it keeps.
+    # A preview's branch is routinely rewritten, so its history proves nothing, and the recorded policies apply.
     if lifecycle.deletes and not prepared.environment.is_preview:
         lifecycle.kinds.warnings[:] = check_removals(prepared, ledger, workspace, forks)
     # Tearing down a renamed or copied unit would destroy the resources of its successor, or "twin".
@@ -358,8 +363,8 @@ def _survey_rules(
     )
     if not start.planning:
         return rules
-    # A plan covers the units in `only`, or all if that is None. Like its run, it lets them repeat an outdated
-    # test, which is one whose dependency has run since its result.
+    # `planned` has the units of --unit, or None for all. As in a run, `retested` lets the same units repeat a
+    # test whose dependency has run since the test's result.
     return replace(rules, planned=only, retested=only)
 
 
@@ -384,7 +389,8 @@ def _limit_plan(
 ) -> list[Diagnostic]:
     """Give a plan the limits that its run would have, and return the run's warnings. Raises NYL-SOURCE-SUPERSEDED.
 
-    Deletions may have to wait if the branch has a newer commit (its tip), or if nyl's state is a local copy.
+    Deletions may have to wait if the branch has a newer commit, or if nyl's state is a local copy. `check_tip` returns
+    that commit, if any, and `limit_work` registers both limits with `resolver` and `lifecycle`.
     """
     tip = check_tip(invocation, start.own, resolver, lifecycle, start.slots, only)
     environment = start.own.prepared.environment

@@ -214,7 +214,8 @@ class Offline(EmbeddedRemote):
         for ref, commit in list_refs(self.repository, *filter(None, (f"{FETCHED}/", tracking))).items():
             if ref.startswith(FETCHED):
                 _namespace, _, name = ref.removeprefix(f"{FETCHED}/").partition("/")
-                # Several fetches may have a copy. `kept_ref` is the one from a fetch of only this ref.
+                # Several fetches may have a copy, such as `refs/nyl-fetched/<namespace>/refs/heads/main`. Prefer
+                # `kept_ref`, the copy from a fetch of only this ref.
                 if name not in fetched or ref == self._original.kept_ref(name):
                     fetched[name] = commit
             elif ref != f"{tracking}HEAD":

@@ -65,7 +65,7 @@ def is_kustomize_build(command: str) -> bool:
 
 
 def plugin_command(name: str, files: Mapping[str, bytes]) -> str | None:
-    """Return a plugin's `init` and `generate` commands as one string, or None unless `files` define exactly one."""
+    """Return a plugin's `init` and `generate` commands as one string, or None if `files` lack it or disagree."""
     commands: set[str] = set()
     for data in files.values():
         if name.encode() in data and b"generate" in data:
@@ -119,6 +119,7 @@ def _equivalent_kustomization(
         raise NotConvertible(f"/{source_directory} has no kustomization.yaml.", "correct `spec.source.path`")
     original = read_mapping(checkout.read(source_file) or b"", source_file)
     edited = _with_overrides(original, draft, source, checkout)
+    # Build the source as Argo CD does, with the edited kustomization in place of its file.
     expected = access.build(source_directory, {source_file: write(edited).encode()})
     release_directory = posixpath.dirname(release_file)
     base = posixpath.relpath(f"/{source_directory}", f"/{release_directory}")  # such as `../../../apps/web`
