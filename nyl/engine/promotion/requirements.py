@@ -3,8 +3,11 @@
 If the path requires a pass for `qa`, `missing_evidence` reports that it is pending, and `retest_fix` advises the
 `nyl attest` command. `describe_rejection` words the other obstacles, such as a rollback.
 
-`state` is the version. An attestation's `scope` is its unit's name, or `ENVIRONMENT_SCOPE`, which is empty. Records and
-messages use `scope_label`, which writes the latter as `environment`.
+`state` is the version. An attestation is identified by a *scope* and a name. The scope has two spellings:
+
+                              in `state`                 in rejections, records and messages (`scope_label`)
+    for the unit `web`        "web"                      "web"
+    for the environment       "" (`ENVIRONMENT_SCOPE`)   "environment"
 """
 
 from collections.abc import Iterator, Sequence
@@ -51,7 +54,7 @@ def missing_evidence(
         for scope, name in _declared(state):
             if recorded := state.results.get(scope, {}).get(name):
                 soak_start = max(soak_start, recorded.at)  # the soak time follows the last required result
-            else:
+            else:  # The attestation has no result, or a dependency has run since its pass. The clause says which.
                 (pending,) = document_reports([name], state.unit_attestations.get(scope))
                 missing.append(f"attestation {scope_label(scope)}/{name} {pending_clause(pending)}")
     if missing or not requirements.soak_time:
@@ -91,7 +94,10 @@ def describe_rejection(rejection: Rejection, source: str, commit: str) -> str:
 
 
 def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]) -> str:
-    """Return how to record a pass for the failed attestations in `rejections`, or if none, for all that lack a pass."""
+    """Return the commands that record the missing passes in the environment `source`.
+
+    They cover the failed attestations in `rejections`. If there are none, they cover each one that lacks a pass.
+    """
     rejected = {(each.scope, each.name) for each in rejections if isinstance(each, FailedAttestation)}
     passed = {(each.scope, each.name) for each in recorded_evidence(state) if each.result is AttestationResult.PASS}
     pass_options = f"--result pass --expect-revision {state.settled.source_commit[:12]}"
@@ -103,17 +109,20 @@ def retest_fix(source: str, state: SettledState, rejections: Sequence[Rejection]
         needs_test = (label_and_name in rejected) if rejected else lacks_pass
         if not needs_test:
             continue
+
+        # The command depends on who reports the result: `nyl attest` in the first two cases, and otherwise the driver.
         if scope == ENVIRONMENT_SCOPE:
             commands.append(f"`nyl attest -e {source} --name {name} {pass_options}`")
         elif (unit := state.desired(scope)) and name in declared_names(unit.spec, external=True):
             commands.append(f"`nyl attest -e {source} --unit {scope} --name {name} {pass_options}`")
-        else:  # The unit's driver reports the result.
+        else:
             may_have_verify_step = unit is None or may_verify(unit.unit.kind, unit.spec)
-            # Suppose that B fails, a rollback to A passes, and C reverts B. C keeps the pass of A, and `nyl verify`
-            # does not record a pass again. Only a new execution does.
+            # A rejected attestation can have a pass already: commit B fails, a rollback to commit A passes, and the
+            # revert of B keeps A's pass. `nyl verify` does not record a pass again, so advise only a new execution.
             verifiable = may_have_verify_step and lacks_pass
             commands.append(driver_retest_commands(source, scope, verifiable=verifiable))
             if unit is not None and unit.unit.kind == SCRIPT_KIND:
+                # If a dependency has outdated the pass, explain how to have reconciles repeat the test.
                 rerun_hints += map(rerun_advice, document_reports([name], state.unit_attestations.get(scope)))
     notes = "".join(f" ({note})" for note in dict.fromkeys(rerun_hints) if note)
     return Sentence("once the tests pass, run ", listed(dict.fromkeys(commands)), notes)

@@ -9,7 +9,7 @@ It reads the `TeardownDecision` that the run has recorded for `db` in `deletions
     status   UNPERMITTED, which selects the warning's code
     stop     has the cause TEARDOWN_NOT_ALLOWED, which selects the function below that returns the message and the fix
     grant    the options that would start the teardown, here --allow-teardown; `stop.lifted_by` has them too
-    others   the units that the deletion waits for, here none
+    others   the units that the deletion waits for, here none; `dependents` describes those that still use the unit
 
 `deletions.ledger` is the environment's state with the run's changes, and a unit's `document` is its desired state.
 `request` is the command line that a fix should repeat, such as `nyl teardown -e dev --all`. It is None if a plain
@@ -17,6 +17,9 @@ reconcile continues the same teardown. `teardown_step` words the advice to run t
 
 A `Sentence` joins texts, commands and `Phrase`s, whose wording can differ for a workflow or for several units.
 `Clauses` joins sentences with semicolons.
+
+The first half of the module has the texts for each cause. The second half, from `_in_use_fix` on, has the fixes for the
+cause IN_USE: a consumer still uses the unit.
 """
 
 from collections.abc import Sequence
@@ -80,7 +83,8 @@ def wait_warning(deletions: Deletions, document: DesiredUnit, stop: Stop, reques
 
 
 def _teardown_not_allowed(deletions: Deletions, document: DesiredUnit, stop: Stop) -> tuple[str, str]:
-    # The reconcile to advise. --allow-teardown starts all waiting teardowns, so it matters whether any has a plan.
+    # --allow-teardown starts all waiting teardowns. If that would apply another unit's plan without a review,
+    # `allowing_command` omits the option, and `teardown_step` then allows only this unit.
     reconcile = allowing_command(
         deletions.ledger.snapshot.environment, stop.lifted_by, starts_planned_teardown=deletions.has_planned_teardown
     )
@@ -113,7 +117,7 @@ def _shared_resources(deletions: Deletions, document: DesiredUnit, stop: Stop) -
     environment = document.unit.environment
     unit = document.unit.name
     look_alike = deletions.ledger.look_alikes.get(unit)  # that other unit
-    # If nyl only guessed from two similar specs, `nyl teardown` overrides that. It cannot override a shared claim.
+    # `nyl teardown` overrides a guess from two similar specs. If both units claim a resource, a claim must change.
     if_unrelated = Sentence("run ", command("teardown", environment, unit=unit))
     if look_alike is not None and not is_guess(document, look_alike):
         if_unrelated = Sentence(f"correct `spec.claims` of {look_alike.address}")
@@ -210,11 +214,14 @@ def is_kind_change(document: DesiredUnit) -> bool:
     return document.deletion is not None and document.deletion.reason is DeletionReason.KIND_CHANGE
 
 
-# Teardowns that a consumer prevents. Such a consumer is a `Dependent`, and --allow-dependents overrides it.
+# Teardowns that a consumer prevents. Each such consumer is a `Dependent`.
 
 
 def _in_use_fix(deletions: Deletions, unit: str, consumers: Sequence[Dependent], request: CommandLine | None) -> str:
-    """Advise how to end the consumers' dependency on `unit`, or else how to tear it down despite them."""
+    """Advise how to end the consumers' dependency on `unit`.
+
+    Most fixes end with the `override`, "to tear it down anyway, ...", which adds --allow-dependents.
+    """
     environment = deletions.ledger.snapshot.environment
     override = _override_step(deletions.record.documents[unit], deletions.record.decisions[unit], request)
     consumer_stays_in_other_environment = unit in deletions.record.overridable
@@ -231,7 +238,10 @@ def _in_use_fix(deletions: Deletions, unit: str, consumers: Sequence[Dependent],
 def _same_environment_fix(
     deletions: Deletions, unit: str, consumers: Sequence[Dependent], override: str, request: CommandLine | None
 ) -> str:
-    """Advise on the first consumer that is not a tombstone, or else on forgetting a tombstone."""
+    """Advise on consumers that are all in the unit's environment, and whose files no longer refer to the unit.
+
+    The fix is about the first one that is still deployed. If all are tombstones, it is to forget the first.
+    """
     environment = deletions.ledger.snapshot.environment
     for name in map(str, consumers):
         if _is_kept_by_teardown_all(deletions, name):
@@ -240,7 +250,7 @@ def _same_environment_fix(
         if consumer_document is not None and not is_tombstone(consumer_document):
             return _deployed_consumer_fix(environment, unit, name, override)
     forget = _forget_tombstone(environment, unit, consumers[0])
-    # `nyl teardown` then needs no further option, but a reconcile must be allowed to start the teardown.
+    # A `request` such as `nyl teardown` is repeated as it is. A plain reconcile needs the options in `grant`.
     options = deletions.record.decisions[unit].grant if request is None else GrantedOptions()
     retry = advise_command(deletions.record.documents[unit], options, request or command("reconcile", environment))
     return Clauses(Sentence(forget, ", then ", retry), override)
@@ -274,16 +284,17 @@ def _deployed_consumer_fix(environment: str, unit: str, consumer: str, override:
 def dependents_fix(environment: str, unit: str, users: Sequence[Dependent]) -> str:
     """Return the step after which the consumers, `users`, no longer depend on `unit`.
 
-    If all of them are in the same environment and no files refer to the unit, they are taken to be tombstones.
+    The first case that applies decides: a consumer's files refer to the unit, a consumer is a tombstone, a state is
+    unreadable, or the consumers are still deployed in other environments.
     """
-    # A consumer whose files refer to the unit's resource or directory must be edited.
     reader = next((consumer for consumer in users if consumer.is_declared_reader), None)
     if reader is not None and reader.resource is not None:
         return f"restore the unit {unit}, or change {reader} so that it no longer reads {reader.resource}"
     if reader is not None:
         edit = f"remove the dependency on {reader.directory or '.'} from the Terragrunt files of {reader}"
         return f"restore the unit {unit}, or {edit}"
-    # No reconcile removes a tombstone, so it must be forgotten.
+    # No reconcile removes a tombstone, so it must be forgotten. Consumers that are all in the unit's environment are
+    # assumed to be tombstones here. `_same_environment_fix` handles deployed ones.
     if are_local(users):
         return _forget_tombstone(environment, unit, users[0])
     for consumer in users:
@@ -311,7 +322,8 @@ def _override_step(document: DesiredUnit, decision: TeardownDecision, request: C
     # `readiness` lists the obstacles to a complete teardown. If there are any, this run had --allow-incomplete, or the
     # teardown would have stopped earlier. The suggested command needs that option too.
     base_command = request or command("reconcile", environment, allow_incomplete=bool(document.readiness))
-    # Suggest no approval, because `nyl plan --teardown` shows no digest for a unit that is in use.
+    # A plain reconcile needs the options in `grant`. A `request` gets none of them, and so no approval:
+    # `nyl plan --teardown` shows no digest for a unit that is in use.
     options = decision.grant if request is None else GrantedOptions()
     step = advise_command(document, options, base_command.with_options(allow_dependents=True))
     return Sentence("to tear it down anyway, ", step)

@@ -21,7 +21,8 @@ the reviewed plan. `report_diagnostics` therefore takes three steps:
     ledger         the state that the run read (`snapshot`), with the run's changes on top
     shown          the report's rows, one for each unit
     only           the units selected with --unit, or None
-    pausing        the environment's pause `before` and after the run
+    limits         the options that restricted the run's work, such as --plan, --shown and --unit
+    pausing        how the run changed the environment's pause; `pausing.before.pause` is the one that it found
 """
 
 from collections.abc import Iterable, Sequence
@@ -86,6 +87,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     rows = [row for row in finished.shown if row.unit not in pending_teardowns]
     stopped_unit_warnings = _stopped_unit_warnings(finished, rows)
 
+    # The table in the module docstring explains which fixes get `_with_source_and_limits` or `_with_source_options`.
     diagnostics = list(finished.prepared.upgrade_warnings(finished.outcome.dispatched, snapshot))
     diagnostics += rename_warnings(finished.ledger, finished.leaving)
     if finished.leaving:
@@ -96,11 +98,13 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     skipped_by_rollback = skipped_scripts(finished.ledger, finished.resolutions, is_run=True)
     diagnostics += _with_source_options(finished, skipped_by_rollback)
     diagnostics += _with_source_and_limits(finished, deletion_warnings(environment, finished.deletions))
-    diagnostics += finished.kinds.warnings
-    diagnostics += finished.ledger.takeover.warnings
+
+    diagnostics += finished.kinds.warnings  # from looking up the drivers of recorded units
+    diagnostics += finished.ledger.takeover.warnings  # from importing dead runs
     diagnostics += _with_source_and_limits(finished, stopped_unit_warnings)
     remote_state_waits = blocked_reader_warnings(finished.prepared, finished.resolutions, finished.ledger, rows)
     diagnostics += _with_source_and_limits(finished, remote_state_waits)
+
     # These describe the state, such as a failed attestation. `nyl plan` and `nyl status` show them too.
     diagnostics += standing_warnings(
         finished.prepared,
@@ -192,19 +196,20 @@ def _can_keep_receipt(finished: FinishedRun, name: str) -> bool:
 
 
 def _pause_warnings(finished: FinishedRun, pause_after_run: Pause | None) -> list[Diagnostic]:
-    """Warn if the environment has a `pause` after the run, or if the run ends a pause by deploying changes."""
+    """Warn if the environment is paused after the run, or if the run ends a pause by deploying changes."""
     environment = finished.prepared.environment
     has_succeeded = EnvironmentReport(environment.name, finished.shown).exit is Exit.OK
     if pause_after_run is not None:
-        # `resume_step` may advise a new reconcile. Until the rollback is finished, every command must continue it.
+        # Both steps advise replacing the broken version, as in "merge a fix or a revert". `resume_step` adds how to
+        # deploy that, which is left out while the rollback is unfinished, because every command must then continue it.
         fix = resume_step(environment) if has_succeeded else f"after the rollback, {source_step(environment.source)}"
         return [pause_warning(environment.name, pause_after_run, fix)]
     ended_pause = finished.pausing.before.pause
     has_changed_units = finished.pausing.has_work
     if ended_pause is None or not has_changed_units:
         return []
-    # The run has undone a rollback, so advise how to roll back again.
-    # With `deployed`, the fix suggests `nyl rollback`, which has no --local and may refuse to run after a failure.
+    # The run has undone a rollback, so advise how to roll back again. Passing `deployed` offers `nyl rollback` instead
+    # of a reconcile. That command has no --local and may refuse to run after a failure, so these cases omit it.
     if finished.local or not has_succeeded:
         return [resumed_warning(environment.name, ended_pause)]
     return [resumed_warning(environment.name, ended_pause, deployed=finished.prepared.source.tip)]

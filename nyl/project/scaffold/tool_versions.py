@@ -55,14 +55,18 @@ def choose_versions(
     """Return the versions to install for the units of one kind, `Terraform` or `OpenTofu`.
 
     `specs` has each unit's name and spec, and `folder` is the project's directory in the repository.
-    The `preferred` versions take precedence over the repository's version files.
+    The default version is the first of these that fits the modules: a `preferred` version, one from a version file,
+    the newest exact version, and the tested series.
     """
     has_enabled_unit = any(spec.get("enabled", True) for _, spec in specs)
     default_candidates = [*preferred, *_selected_for_all(kind, [spec for _, spec in specs], folder, read)]
     first_choice = default_candidates[0] if default_candidates else ""
+
+    # A unit either requires an exact version, or runs the default one, which must be in the range that it accepts.
     exact_versions = set()
     ranges_by_unit = []
     for name, spec in specs:
+        # Which constraints OpenTofu obeys depends on its version, so assume that the first choice is installed.
         read_module = module_reader(kind, spec, folder, read, first_choice)
         version = required_version(kind, spec, folder, read_module, files_in)
         if EXACT_VERSION.fullmatch(version):
@@ -80,7 +84,9 @@ def choose_versions(
     # Only the newest exact version can be the default, because an older one may be unable to read a unit's state.
     default = _default_version(kind, [*default_candidates, *oldest_first[-1:]], default_range)
     other_exact_versions = [version for version in oldest_first if version != default]
-    # `&` intersects ranges, and an empty range is false. A module that accepts no release at all is not listed.
+
+    # If the ranges conflict, some units reject the default. `&` intersects ranges, and an empty range is false.
+    # A module that accepts no release at all is not listed.
     rejecting = {name for name, accepted in ranges_by_unit if accepted and not accepted & default_range}
     return ToolVersions([*other_exact_versions, default], sorted(rejecting))
 
@@ -132,7 +138,7 @@ def version_scalar(version: str) -> str:
 
 
 def _selected_for_all(tool: str, specs: Sequence[_Spec], folder: str, read: ReadFile) -> list[str]:
-    """Return the versions that the version files select for every unit's module, the nearest file's first."""
+    """Return the versions that all units' modules have in a version file. The nearest file's version comes first."""
     relevant = [spec for spec in specs if spec.get("enabled", True)] or specs
     directories = (module_directory(spec, folder) for spec in relevant)
     local_modules = sorted({directory for directory in directories if directory is not None}) or [folder]
@@ -164,7 +170,7 @@ def _releases(version: str) -> VersionRange:
 def _common_range(ranges: Collection[VersionRange], first_choice: str) -> VersionRange:
     """Return the releases that all ranges contain.
 
-    If ranges conflict, as `< 1.6` and `>= 1.9` do, return the `selected` version. Without one, ignore the older range.
+    If ranges conflict, as `< 1.6` and `>= 1.9` do, return `first_choice`. If that is '', ignore the older range.
     """
     common = _ALL_RELEASES
     non_empty = filter(None, ranges)

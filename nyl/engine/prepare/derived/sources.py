@@ -176,7 +176,7 @@ class AnalyzedSources:
     def _requires_with_submodules(
         self, unit: RenderedUnit, requires: Callable[[UnitDirectory], Links], opened: _OpenedDirectory
     ) -> tuple[Link, ...]:
-        """Call `requires`, and repeat that with the files of the submodules that it reports, until none is new."""
+        """Call `requires`. While it names new submodules that may declare more links, add their files and repeat."""
         links = self._analyze(unit, requires, opened.tree, opened.path) or Links()
         workspace = self._workspace
         if workspace is None or self._commit is None:
