@@ -219,7 +219,7 @@ class PushedTrees:
 
     def remembered(self, pushed: PushedRef) -> Iterator[str]:
         """Yield the commits that the remote last had on the pushed ref, the current branch and its default branch."""
-        branches = [pushed.ref.removeprefix(_BRANCHES), *self._current_branch, "HEAD"]
+        branches = [pushed.ref.removeprefix(_BRANCHES), *self._current_branch_if_any, "HEAD"]
         tracking_refs = [f"refs/remotes/{self._remote}/{branch}" for branch in branches]
         for revision in (pushed.old or "", *tracking_refs):
             if commit := self.objects.resolve(revision):
@@ -232,7 +232,7 @@ class PushedTrees:
         return CommitTree(self.objects, commit, "", self._listing(commit)) if commit else None
 
     @cached_property
-    def _current_branch(self) -> tuple[str, ...]:
+    def _current_branch_if_any(self) -> tuple[str, ...]:
         """The name of the current branch, or no name if HEAD is detached."""
         text = (self.repository.git_dir / "HEAD").read_text(errors="replace").strip()
         branch = text.removeprefix(_SYMBOLIC + _BRANCHES)
@@ -257,7 +257,7 @@ class _PushCheck:
     def __init__(self, repository: Repository, push: Push) -> None:
         self._root = repository.root
         self._push = push
-        self._trees = PushedTrees(repository, push.remote)
+        self._reader = PushedTrees(repository, push.remote)
         self._drivers = DriverRegistry()
         self._discoveries: dict[str, Discovery] = {}
         self._caches: dict[str, Cache] = {}
@@ -277,12 +277,12 @@ class _PushCheck:
         """Return every project in the pushed commits. A project's `refs` is empty if the push does not change it."""
         found: dict[tuple[str, str], _PushedProject] = {}
         for pushed in self._push.refs:
-            commit = self._trees.commit(pushed)
+            commit = self._reader.commit(pushed)
             if not commit:
                 continue
-            for tree in self._trees.projects(commit):
+            for tree in self._reader.projects(commit):
                 project = found.setdefault((tree.commit, tree.project_folder), _PushedProject(tree))
-                changes_project = self._trees.brings(pushed, tree)
+                changes_project = self._reader.brings(pushed, tree)
                 if changes_project:
                     project.refs.append(pushed.ref)
         return list(found.values())
@@ -299,7 +299,7 @@ class _PushCheck:
             project = self._discovery(folder).project(tree, pushed_config)
             files = self._files(tree)
             problems = problems_of(project, folder, self._driver_of, lambda: files)
-            problems += tree_problems(project, self._trees.repository, tree)
+            problems += tree_problems(project, self._reader.repository, tree)
             # Find the units that would claim the same resources, such as one Terraform state.
             claimants = declared_claimants(project, folder, lambda: files, self._driver_of)
             problems += claim_problems(claimants, project.environments)
@@ -321,15 +321,15 @@ class _PushCheck:
             return ()  # Validation reports the error if the push changes the project.
         from nyl.engine.commands.push_secrets import clear_text_errors
 
-        objects = self._trees.objects
+        objects = self._reader.objects
         # The remote already has these commits, so the search for clear text excludes their history.
         remote_tips = {commit for pushed in self._push.refs if (commit := objects.resolve(pushed.old or ""))}
-        return clear_text_errors(self._trees.repository, objects, project, self._files(tree), remote_tips)
+        return clear_text_errors(self._reader.repository, objects, project, self._files(tree), remote_tips)
 
     def _files(self, tree: CommitTree) -> "SourceTree":
         from nyl.units.source_tree import SourceTree
 
-        return SourceTree(tree.entries, self._trees.objects.read_many, self._cache(tree.project_folder), tree.commit)
+        return SourceTree(tree.entries, self._reader.objects.read_many, self._cache(tree.project_folder), tree.commit)
 
     def _driver_of(self, unit: RenderedUnit) -> "Driver":
         return self._drivers.driver(unit.api_version, unit.kind)
@@ -353,11 +353,11 @@ class _PushCheck:
         """
         remote_commits: list[str] = []
         for pushed in self._push.refs:
-            remote_commits += self._trees.remembered(pushed)  # the ref's old tip, and remote-tracking branches
-        projects = list(self._declaring_trees(self._working_tree_projects()))
+            remote_commits += self._reader.remembered(pushed)  # the ref's old tip, and remote-tracking branches
+        declaring_trees = list(self._declaring_trees(self._working_tree_projects()))
         for commit in dict.fromkeys(remote_commits):
-            projects += self._declaring_trees(self._trees.projects(commit))
-        declared = DeclaredStates().of(projects)
+            declaring_trees += self._declaring_trees(self._reader.projects(commit))
+        declared = DeclaredStates().of(declaring_trees)
         return tuple(refs for refs in declared if may_store_state_at(refs, self._push.url))
 
     def _declaring_trees(self, trees: Iterator[CommitTree | WorktreeTree]) -> Iterator[DeclaringTree]:
@@ -368,7 +368,7 @@ class _PushCheck:
     def _working_tree_projects(self) -> Iterator[WorktreeTree]:
         """Yield the working tree's projects, or none if Git cannot report its status."""
         root = self._root
-        head = self._trees.head
+        head = self._reader.head
         try:
             changes = self._uncommitted_changes.result()
         except NylError:
@@ -377,7 +377,7 @@ class _PushCheck:
             return
         folders = _project_folders(head.entries) if head else set()
         for folder in sorted(folders | _folders_with_changed_config(changes)):
-            base = CommitTree(self._trees.objects, head.commit, folder, head.entries) if head else None
+            base = CommitTree(self._reader.objects, head.commit, folder, head.entries) if head else None
             yield WorktreeTree(root, base, changes, folder)
 
     def _working_tree_config(self, folder: str) -> ProjectConfig | None:

@@ -44,21 +44,21 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
     environments that no problem disables. Otherwise, the labels alone select the unit. The problems that a person must
     review become comments before `spec`, where they are not templated.
     """
-    units = (unit, *others)
+    proposals = (unit, *others)
     metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
-    text = "".join(f"# {_printable(line)}\n" for line in _comments(units))
+    text = "".join(f"# {_printable(line)}\n" for line in _comments(proposals))
     text += dump({"apiVersion": UNITS, "kind": unit.kind, "metadata": metadata}) + "spec:\n"
-    specs = {_first_environment(each): _spec(each) for each in units}
+    specs = {_first_environment(each): _spec(each) for each in proposals}
     # A unit that is not restricted has one spec, which is already meant for every environment.
     text += fields_yaml(specs, adds_fallbacks=bool(placement.restricted_to))
     if placement.restricted_to is not None:
-        return text + _enabled_line(units)
+        return text + _enabled_line(proposals)
     return text if unit.enabled else f"{text}  enabled: false  # Remove this line after the review.\n"
 
 
-def _enabled_line(units: Sequence[ProposedUnit]) -> str:
+def _enabled_line(proposals: Sequence[ProposedUnit]) -> str:
     """Enable the environments that the command selected, as with `-e`, except those that a problem disables."""
-    selected = [each for each in units if each.is_selected]
+    selected = [each for each in proposals if each.is_selected]
     is_enabled_in = {environment: each.enabled for each in selected for environment in each.instances}
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
     disabled = [name for name in is_enabled_in if not is_enabled_in[name]]
@@ -70,9 +70,9 @@ def _enabled_line(units: Sequence[ProposedUnit]) -> str:
     return f"  enabled: {_typed_template(_is_in(enabled))}{comment}\n"
 
 
-def _first_environment(unit: ProposedUnit) -> str:
+def _first_environment(proposal: ProposedUnit) -> str:
     """Return the name that stands for a proposal's environments (the keys of `instances`), which share one spec."""
-    return next(iter(unit.instances))
+    return next(iter(proposal.instances))
 
 
 def enabled_environments(text: str) -> list[str] | None:
@@ -87,13 +87,13 @@ def with_enabled_environment(text: str, environment: str) -> str:
     return _ENABLED.sub(f"  enabled: {_typed_template(_is_in(names))}", text)
 
 
-def _comments(units: Sequence[ProposedUnit]) -> Iterator[str]:
+def _comments(proposals: Sequence[ProposedUnit]) -> Iterator[str]:
     affected: dict[AdoptionProblem, list[str]] = defaultdict(list)
-    for unit in units:
-        for review in unit.reviews:
-            affected[review].append(_first_environment(unit))
+    for proposal in proposals:
+        for review in proposal.reviews:
+            affected[review].append(_first_environment(proposal))
     for review, environments in affected.items():
-        where = f" ({', '.join(environments)})" if len(environments) < len(units) else ""
+        where = f" ({', '.join(environments)})" if len(environments) < len(proposals) else ""
         summary, *details = review.problem.splitlines()
         yield from _wrapped(f"Review{where}: {summary}", "")
         for line in (*details, f"fix: {review.fix}"):
@@ -116,11 +116,11 @@ def _printable(text: str) -> str:
     return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in " ".join(text.splitlines()))
 
 
-def _spec(unit: ProposedUnit) -> dict[str, Any]:
+def _spec(proposal: ProposedUnit) -> dict[str, Any]:
     # `dependsOn` gets only `unit.after`, the producers that merely run first. Those whose state the unit reads are
     # omitted, because every run finds them in the remote states and Terragrunt's dependencies.
-    entries = list(map(_dependency, unit.after))
-    spec = {field: value for field, value in unit.spec.items() if value is not None}
+    entries = list(map(_dependency, proposal.after))
+    spec = {field: value for field, value in proposal.spec.items() if value is not None}
     return {**spec, **({"dependsOn": entries} if entries else {})}
 
 

@@ -94,7 +94,7 @@ class States(Struct, dict=True):
     _stores: dict[str, StateStore] = {}
     _batched_names: frozenset[str] = frozenset()
     _batches_all: bool = False
-    _stores_for_patterns: dict[str, StateStore] = {}
+    _batch_stores: dict[str, StateStore] = {}
     """Stores that only list the batch's refs. Unlike `_stores`, they are not checked for unpublished work."""
 
     def batch(self, names: Iterable[str]) -> None:
@@ -306,10 +306,10 @@ class States(Struct, dict=True):
         refs = [_DEFAULT_REFS] if self._batches_all and url is None else []
         for name, environment in self.workspace.worktree.environments.items():
             if self._is_batched(name) and _push_url(environment.state) == url:
-                if name not in self._stores_for_patterns:
-                    self._stores_for_patterns[name] = self.online(environment)
+                if name not in self._batch_stores:
+                    self._batch_stores[name] = self.online(environment)
                 # Prefer the store that the command reads from, if it has opened one.
-                store = self._stores.get(name, self._stores_for_patterns[name])
+                store = self._stores.get(name, self._batch_stores[name])
                 refs.append(store.access.patterns())
         return refs
 
@@ -431,12 +431,12 @@ class WorkspaceOwner:
             if len(paths) == 1:
                 return paths[0]
             if paths:
-                scores = {path: self._score(ownership.project_in(commit, path), snapshot) for path in paths}
+                scores = {path: self._match_count(ownership.project_in(commit, path), snapshot) for path in paths}
                 best = max(paths, key=lambda path: (scores[path], path == own_path))
                 return best if scores[best] else own_path
         return own_path
 
-    def _score(self, project: Project | None, snapshot: StateSnapshot) -> int:
+    def _match_count(self, project: Project | None, snapshot: StateSnapshot) -> int:
         """Return the number of recorded facts that a project's declarations reproduce."""
         if project is None or snapshot.environment not in project.environments:
             return 0

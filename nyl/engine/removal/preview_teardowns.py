@@ -79,7 +79,7 @@ class PreviewTeardowns(Struct, dict=True):
     doubtful: dict[str, NylError] = {}
     """Command -> its error, if its resources look shared but may be the preview's own. Only with `complete_removal`."""
     _observed: dict[str, ObservedUnit | None] = {}
-    _teardowns: dict[str, list[_LoadedCandidate]] = {}
+    _candidates: dict[str, list[_LoadedCandidate]] = {}
     _leftovers: dict[str, list[str]] = {}
     """Unit -> why resources may remain after its teardowns."""
 
@@ -119,12 +119,12 @@ class PreviewTeardowns(Struct, dict=True):
         Returns each unit or its error, such as that in `doubtful`. A Command's candidates are kept for `tear_down`.
         """
         found: dict[str, RecordedUnit | NylError] = {}
-        for document in documents:
-            name = document.unit.name
+        for recorded in documents:
+            name = recorded.unit.name
             try:
-                found[name] = self._load(self.corrected.get(name, document), recorded=document)
-                if document.unit.kind == SCRIPT_KIND:
-                    self._teardowns[name] = self._load_candidates(document)
+                found[name] = self._load(self.corrected.get(name, recorded), recorded=recorded)
+                if recorded.unit.kind == SCRIPT_KIND:
+                    self._candidates[name] = self._load_candidates(recorded)
             except NylError as error:
                 found[name] = error
         return found
@@ -141,7 +141,7 @@ class PreviewTeardowns(Struct, dict=True):
         name = document.unit.name
         if document.unit.kind != SCRIPT_KIND:
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
-        candidates = self._teardowns[name]
+        candidates = self._candidates[name]
         leftovers = self._leftovers.get(name, [])
         # There is nothing to combine, so the driver's outcome is returned unchanged.
         if len(candidates) == 1 and candidates[0].must_succeed and not leftovers:
@@ -306,8 +306,8 @@ class PreviewTeardowns(Struct, dict=True):
                     commands.append(DeployedScript(for_teardown(document, observed), observed))
         return commands
 
-    def _warn(self, document: DesiredUnit, problem: str) -> None:
-        unit = document.unit
+    def _warn(self, recorded: DesiredUnit, problem: str) -> None:
+        unit = recorded.unit
         message = f"Unit {unit.name} of {unit.environment} {problem}."
         warning = Diagnostic(Code.PREVIEW_SHARED, message, _SHARED_FIX, Severity.WARNING, unit.environment, unit.name)
         if warning not in self.executor.warnings:
