@@ -99,7 +99,7 @@ def _run_diagnostics(finished: FinishedRun) -> list[Diagnostic]:
     diagnostics += _with_source_options(finished, skipped_by_rollback)
     diagnostics += _with_source_and_limits(finished, deletion_warnings(environment, finished.deletions))
 
-    diagnostics += finished.kinds.warnings  # from looking up the drivers of recorded units
+    diagnostics += finished.kinds.warnings  # about units that are retained although their policy is Teardown
     diagnostics += finished.ledger.takeover.warnings  # from importing dead runs
     diagnostics += _with_source_and_limits(finished, stopped_unit_warnings)
     remote_state_waits = blocked_reader_warnings(finished.prepared, finished.resolutions, finished.ledger, rows)
