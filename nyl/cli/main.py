@@ -113,7 +113,7 @@ def _fail(error: BaseException, words: list[str]) -> int:
 
 
 def _report_files(words: list[str]) -> "list[Target]":
-    """Return the valid `--report` files of an invalid command line."""
+    """Return the valid `--report` files, even if the rest of the command line is invalid. Only `status` has HTML."""
     from contextlib import suppress
 
     import click

@@ -99,7 +99,7 @@ class CommandLine:
 
     @property
     def environment(self) -> str:
-        """The text after the first `-e`: '', `dev`, or `dev -e prod` for two, which equals no environment's name."""
+        """The environment's name, or '' if there is none. Two give `dev -e prod`, which is not a valid name."""
         return " -e ".join(self.environments)
 
     @property

@@ -1,7 +1,7 @@
 """Read a repository's environments and branch rules with GET requests.
 
 A setting that GitHub does not show to the token is returned as `Unread`, to tell it from an absent one.
-A missing permission affects every branch. The message therefore names no branch, so that it can be reported once.
+A missing permission affects every branch, so `Unread.message` names no branch and can be reported once.
 """
 
 from collections.abc import Callable

@@ -9,8 +9,11 @@
 
 Checks 1 and 2 read the pushed commits, so uncommitted edits do not affect them.
 
-Check 3 must know each environment's refs, which a field such as `desiredRef` can change. `DeclaredStates` looks for
-such fields in the working tree and in the remote's last known commits, even if the project is invalid.
+Check 3 must know each environment's refs, which a field such as `desiredRef` can change. nyl looks for such fields in
+the working tree and in the remote's last known commits, even if the project is invalid.
+
+The module starts with `DeclaredStates`, which finds those refs. Then come the data types, the entry points,
+`PushedTrees`, which reads the commits, and `_PushCheck`. A *tree* is one project's files, in a commit or on disk.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -51,7 +54,7 @@ _WRONG_REPOSITORY_ERRORS = (Code.PROJECT_MISSING, Code.PUSH_INPUT)
 
 
 class DeclaringTree(Struct, frozen=True):
-    """A project's files, with its nyl.toml and the `Discovery` that loads its environments."""
+    """A tree to search for Environments, with the settings and the `Discovery` that load them."""
 
     tree: ProjectTree
     config: ProjectConfig
@@ -69,7 +72,7 @@ class DeclaredStates:
         """The content hashes of the files without such a field. Another tree with the same file need not read it."""
 
     def of(self, declaring: Iterable[DeclaringTree]) -> tuple[StateRefs, ...]:
-        """Return the distinct state refs that the trees declare."""
+        """Return the distinct state refs of the environments in these trees."""
         return tuple(dict.fromkeys(refs for tree in declaring for refs in self._refs_declared_in(tree)))
 
     def _refs_declared_in(self, declaring: DeclaringTree) -> Iterator[StateRefs]:
@@ -218,7 +221,7 @@ class PushedTrees:
         return result.code != 0 or bool(result.stdout.strip())
 
     def remembered(self, pushed: PushedRef) -> Iterator[str]:
-        """Yield the commits that the remote last had on the pushed ref, the current branch and its default branch."""
+        """Yield the remote's last known commits of the pushed ref, the current branch and the default branch."""
         branches = [pushed.ref.removeprefix(_BRANCHES), *self._current_branch_if_any, "HEAD"]
         tracking_refs = [f"refs/remotes/{self._remote}/{branch}" for branch in branches]
         for revision in (pushed.old or "", *tracking_refs):
@@ -233,7 +236,7 @@ class PushedTrees:
 
     @cached_property
     def _current_branch_if_any(self) -> tuple[str, ...]:
-        """The name of the current branch, or no name if HEAD is detached."""
+        """The current branch's name, as in `("main",)`, or `()` if HEAD is detached."""
         text = (self.repository.git_dir / "HEAD").read_text(errors="replace").strip()
         branch = text.removeprefix(_SYMBOLIC + _BRANCHES)
         return (branch,) if branch != text else ()
@@ -261,7 +264,7 @@ class _PushCheck:
         self._drivers = DriverRegistry()
         self._discoveries: dict[str, Discovery] = {}
         self._caches: dict[str, Cache] = {}
-        # Git looks for changes in the working tree while the pushed commits are read.
+        # Check 3 needs the working tree's changes. Git looks for them while the pushed commits are read.
         self._uncommitted_changes = Background(lambda: worktree_changes(repository) if repository.root else {})
 
     def report(self) -> PushReport:

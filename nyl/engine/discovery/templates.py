@@ -1,10 +1,12 @@
 """Write the file of a unit that `nyl discover` proposes, as one YAML template for all of its environments.
 
-Each environment has a proposal with its own spec, and `fields_yaml` merges the specs field by field:
+A *proposal* (`ProposedUnit`) is the unit's spec for one or more environments. `unit_yaml` writes the file, and calls
+`fields_yaml` to merge the proposals field by field:
 
 * A value that is the same in all environments is written as it is.
 * The paths `envs/dev` and `envs/prod` become `envs/{{ environment.metadata.name }}`.
-* Any other field gets one Jinja branch per value.
+* Any other field gets one Jinja branch per value:
+  `size: '{% if environment.metadata.name in ["dev"] %}small{% else %}large{% endif %}'`.
 
 An environment that is added later takes the `else` branch, and must not get the path, files or workspace of `prod` that
 way. For those fields, the `else` branch is therefore a *fallback*, a safe value that `fallbacks.py` chooses.
@@ -38,11 +40,12 @@ _ANY_OTHER = "*"
 
 
 def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: ProposedUnit) -> str:
-    """Return a unit's file. `others` are the same unit's proposals for further environments.
+    """Return a unit's file. `unit` is its first proposal, and `others` are those for further environments.
 
-    `placement` has the unit's labels. If `placement.restricted_to` is set, `spec.enabled` lists the requested
-    environments that no problem disables. Otherwise, the labels alone select the unit. The problems that a person must
-    review become comments before `spec`, where they are not templated.
+    `placement` says where the unit runs. Its labels go into `metadata`. If `placement.restricted_to` names an
+    environment, the unit is *restricted*: it also gets a `spec.enabled` that lists environments by name.
+
+    The problems that a person must review become comments before `spec`, where they are not templated.
     """
     proposals = (unit, *others)
     metadata = {"name": unit.name, **({"labels": dict(placement.labels)} if placement.labels else {})}
@@ -57,7 +60,7 @@ def unit_yaml(unit: ProposedUnit, placement: TargetEnvironments, *others: Propos
 
 
 def _enabled_line(proposals: Sequence[ProposedUnit]) -> str:
-    """Enable the environments that the command selected, as with `-e`, except those that a problem disables."""
+    """Enable the environments that `nyl discover` selected, as with `-e`. Omit those that need a review first."""
     selected = [each for each in proposals if each.is_selected]
     is_enabled_in = {environment: each.enabled for each in selected for environment in each.instances}
     enabled = [name for name in is_enabled_in if is_enabled_in[name]]
@@ -149,10 +152,11 @@ def fields_yaml(mappings: Mapping[str, Mapping[str, Any]], prefix: str = "", *, 
 def _field_with_fallback(field: str, values: Mapping[str, Any], fallback_value: Any) -> str:
     """Return a field whose last branch is the fallback, a value such as `envs/{{ environment.metadata.name }}`."""
     if isinstance(fallback_value, str) and not all(map(_is_inline, values.values())):
-        # Such values become one expression, `{{ ("a" if ... else "b") | native }}`. The fallback's `{{ ... }}` is not
-        # rendered inside its strings, so it cannot stand for any environment, and each one keeps its own branch.
+        # A value such as " a" cannot stand between Jinja tags, so the field gets the expression `" a" if ... else "b"`.
+        # Jinja does not render the fallback's `{{ ... }}` inside those quotes, so every environment needs a branch.
         own_branches = values
     else:
+        # `envs/dev` needs no branch for `dev`, because the fallback renders to it.
         own_branches = values_not_produced_by(fallback_value, values)
     if not own_branches:
         return _plain_field(field, fallback_value)

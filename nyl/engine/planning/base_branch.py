@@ -33,8 +33,8 @@ PrepareAt = Callable[[str, str], PreparedEnvironment]
 _DECIDING_FIELDS = ("dependsOn", "approval", "routineReplacements")
 """The spec fields that count as `unit_inputs`, although they are not part of the execution key.
 
-Editing one can start work that was waiting, such as for an approval. Other fields must not be listed: merging an edit
-of `unit_inputs` approves the unit's destructions, and a new `timeout` must not approve a waiting replacement.
+Editing one can start work that was waiting, such as for an approval. Merging a pull request that changes a unit's
+`unit_inputs` approves its destructions. If `timeout` were listed, editing it would approve a waiting replacement.
 """
 
 

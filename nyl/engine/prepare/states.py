@@ -3,12 +3,13 @@
 For example, `nyl status -e dev` finds the Environment with `selected_environments`, and reads its state through
 `States`. A name that the project does not declare may be a preview, whose declaration is stored in its own state.
 
-The module has four parts, in this order:
+The module has five parts, in this order:
 
 1. `States` opens and reads states. It also finds previews, and states whose Environment is no longer declared.
 2. `WorkspaceOwner` rejects a state that another project owns.
-3. Functions on an open state, such as the warnings about it, and those that name the runner.
-4. Functions that look up environments, from `state_of` on.
+3. The functions from `offline_warnings` on take a state, for example to warn about it.
+4. `ci_run` and `runner_name` identify the *runner*: the CI job or the user that runs nyl.
+5. The functions from `state_of` on look up environments.
 """
 
 import os
@@ -79,13 +80,15 @@ class States(Struct, dict=True):
     """Opens and reads the states of a workspace's environments.
 
     With --local, a command works offline on a *local copy* of the state. Its commits there are *unpublished work* until
-    `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state, and those that
-    end in `_at` take a name and a location, so that the environment need not be declared:
+    `nyl state publish` pushes them. Most callers need `read` or `store`. These methods open a state:
 
-        store                     The remote state, or the local copy with --local. Opened once per environment.
-        unchecked, unchecked_at   Like `store`, but opened on each call, and without its check for unpublished work.
-        online, store_at          Always the remote state.
-        local                     The local copy, even without --local.
+        By Environment   By name and location   Opens
+        store            -                      The remote state, or with --local the local copy.
+        unchecked        unchecked_at           The same, but without the check for unpublished work.
+        online           store_at               The remote state, even with --local.
+        local            -                      The local copy, even without --local.
+
+    Only `store` reuses a state that it has opened. The second column is for environments that need not be declared.
 
     To save round trips, each fetch also includes the states of the environments in the *batch*, which starts empty.
     """
@@ -95,7 +98,7 @@ class States(Struct, dict=True):
     _batched_names: frozenset[str] = frozenset()
     _batches_all: bool = False
     _batch_stores: dict[str, StateStore] = {}
-    """Stores that only list the batch's refs. Unlike `_stores`, they are not checked for unpublished work."""
+    """Stores opened only to ask which refs to fetch for the batch. They skip the check for unpublished work."""
 
     def batch(self, names: Iterable[str]) -> None:
         """Include these environments in every later fetch from their repository."""
@@ -113,7 +116,7 @@ class States(Struct, dict=True):
     def read(self, environment: Environment) -> ReadState:
         """Read a state without its lease, reusing a fetch made since this command's last push.
 
-        An environment outside the batch extends it to all, so that further reads need no fetch.
+        If the environment is not in the batch, all environments join the batch, so that further reads need no fetch.
         """
         if not self._is_batched(environment.name):
             self.batch_all()
@@ -140,8 +143,8 @@ class States(Struct, dict=True):
     def undeclared_states(self) -> dict[str, StateLocation]:
         """Like `undeclared_locations`, but omit states that were deleted or moved, or belong to another project.
 
-        With --local, only states that the clone has already fetched are listed. The same applies if the remote cannot
-        be read, and their project is then not checked.
+        With --local, this lists only the states that the clone has already fetched. If the remote cannot be read, it
+        lists those too, but does not check which project they belong to.
         """
         self.batch_all()
         try:

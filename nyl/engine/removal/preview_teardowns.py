@@ -8,6 +8,9 @@ The branch is unreviewed, so a candidate may name another environment's resource
 from the text of its steps, with `rules.previews`. It runs `dropdb pr-7`, but skips `dropdb shop` if `dev` has the same
 teardown. If it skips every candidate, the unit is *shared*, and is released instead.
 
+A script that looks shared may still choose its database with a variable, such as NYL_ENVIRONMENT. If the removal must
+leave nothing behind, such a unit is *doubtful*: nyl neither tears it down nor releases it, and reports an error.
+
 A unit of any other kind has a single teardown, and needs no guess.
 """
 
@@ -58,10 +61,10 @@ class _LoadedCandidate(Struct, frozen=True):
 
 
 class PreviewTeardowns(Struct, dict=True):
-    """The teardowns of one run in a preview. Call these in order for each unit, because each stores its findings:
+    """The teardowns of one run in a preview. Call these in order for each unit, because each prepares the next:
 
-    1. `is_shared` decides whether the unit is released instead.
-    2. `read` selects the candidates to run, and loads their files.
+    1. `is_shared` decides whether the unit is released instead. It fills `_observed` and `doubtful`.
+    2. `read` selects the candidates to run, and loads their files. It fills `_candidates` and `_leftovers`.
     3. `tear_down` runs them and combines their outcomes.
     """
 
@@ -77,7 +80,7 @@ class PreviewTeardowns(Struct, dict=True):
     An error's fix tells the user to repeat this command. With None, no unit becomes `doubtful`.
     """
     doubtful: dict[str, NylError] = {}
-    """Command -> its error, if its resources look shared but may be the preview's own. Only with `complete_removal`."""
+    """Doubtful unit -> its error."""
     _observed: dict[str, ObservedUnit | None] = {}
     _candidates: dict[str, list[_LoadedCandidate]] = {}
     _leftovers: dict[str, list[str]] = {}
@@ -86,15 +89,14 @@ class PreviewTeardowns(Struct, dict=True):
     def is_shared(self, document: DesiredUnit, observed: ObservedUnit | None) -> bool:
         """Return whether a Command must be released, because all its candidates may delete others' resources.
 
-        `document` is the recorded one. This call also warns about a release, and stores `observed` for `read`. If the
-        resources may be the preview's after all, it adds the unit to `doubtful` and returns False.
+        `document` is the unit's recorded document. If the result is True, this also warns about the release.
         """
         name = document.unit.name
         self._observed[name] = observed
         if document.unit.kind != SCRIPT_KIND:
             return False
         if "claims" in self.corrected.get(name, document).spec:
-            return False
+            return False  # claims say who owns the resources, so no guess is needed
         failed_attempts = attempts_of(document, observed).versions
         try:
             recorded_reason = self._reason_to_skip(document, recorded=document)
@@ -102,10 +104,10 @@ class PreviewTeardowns(Struct, dict=True):
         except NylError:
             return False  # `read` reports the missing commit
         if not recorded_reason:
-            return False
+            return False  # the recorded teardown can run
         if error := self._doubt_error(document, recorded_reason):
             self.doubtful[name] = error
-            return False
+            return False  # `read` reports the error
         # A failed attempt without a reason to skip it has the preview's own resources, so its teardown must run.
         must_tear_down_attempt = not all(attempt_reasons)
         if must_tear_down_attempt:
@@ -116,7 +118,7 @@ class PreviewTeardowns(Struct, dict=True):
     def read(self, documents: Sequence[DesiredUnit]) -> Mapping[str, RecordedUnit | NylError]:
         """Load the files of all teardowns of these units, after `is_shared` has checked them.
 
-        Returns each unit or its error, such as that in `doubtful`. A Command's candidates are kept for `tear_down`.
+        Returns each loaded unit, or its error, such as that in `doubtful`.
         """
         found: dict[str, RecordedUnit | NylError] = {}
         for recorded in documents:
@@ -137,7 +139,10 @@ class PreviewTeardowns(Struct, dict=True):
         order: TeardownOrder,
         allowed: Permission,
     ) -> TeardownOutcome:
-        """Run a unit's candidates. Continue after a failure, but stop at an uncertain or unfinished teardown."""
+        """Tear down `unit`, which `read` returned. For a Command, run the candidates that `read` stored instead.
+
+        The next candidate runs after a failure, but not after an uncertain or unfinished teardown.
+        """
         name = document.unit.name
         if document.unit.kind != SCRIPT_KIND:
             return self.executor.tear_down(unit, unit.document, receipt, order, allowed)
