@@ -3,6 +3,9 @@
 Suppose that `live/app` has a Terraform unit, and that someone adds the root module `live/db` without one. A driver's
 optional `source_analysis` hook names each unit's directory, and offers a function that searches the repository for more
 such directories. `undeclared_directories` runs those searches, and `missing_unit_warnings` reports `live/db`.
+
+A disabled or unselected unit declares its directory too, because someone chose not to deploy it. Rendering every unit
+in every environment is slow, so that happens only if the cheaper `_declared_directories` leaves a directory missing.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -64,7 +67,7 @@ def undeclared_directories(
         analysis = source_analysis(unit, workspace.driver_of(unit))
         if analysis is not None and analysis.undeclared is not None:
             unit_by_search[analysis.undeclared] = unit
-    sources = AnalyzedSources(project, tree, workspace.driver_of, workspace)
+    sources = AnalyzedSources(project, tree, workspace.driver_of, workspace)  # resolves a unit's source to a directory
     # Most projects declare every directory in their first environment, so later ones are rendered on demand.
     declared = _LazySet(_declared_directories(workspace, sources))
 
@@ -75,8 +78,8 @@ def undeclared_directories(
     for search, unit in unit_by_search.items():
         missing.update(call_driver_hook(unit, what="the undeclared neighbours", ask=partial(search, tree, lacks_unit)))
     if missing:
-        # `declared` covers a disabled unit only if it is disabled everywhere. It lacks `live/prod` if a unit deploys
-        # `live/dev` in `dev` and is disabled in `prod`. Finding that is slow: every spec is rendered everywhere.
+        # Suppose that one unit deploys `live/dev` in `dev`, and is disabled in `prod`, where it would deploy
+        # `live/prod`. `declared` has only `live/dev`, so `live/prod` is removed here.
         for directory in _directories_even_if_disabled(workspace, sources, project.units):
             missing.pop(directory, None)
     return missing
@@ -109,10 +112,7 @@ def _declared_directories(workspace: Workspace, sources: AnalyzedSources) -> Ite
 def _directories_even_if_disabled(
     workspace: Workspace, sources: AnalyzedSources, documents: Iterable[UnitDocument]
 ) -> Iterator[str]:
-    """Yield each unit's directory in every environment that selects it, or in all environments if none does.
-
-    A disabled or unselected unit counts, because someone chose to omit its directory.
-    """
+    """Yield each unit's directory in every environment that selects it, or in all environments if none does."""
     project = sources.project
     for document in documents:
         selecting = [each for each in project.environments.values() if each.selects(document.labels)]

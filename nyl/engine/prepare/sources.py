@@ -9,9 +9,18 @@ else the default branch. See docs/concepts/how-nyl-works.md. A run calls:
 3. `UnitSources`, for the spec fields that name a path or another revision, such as a Terraform unit's `source`.
 4. `confirm_reachable`, after it has read the state. This repeats the check of step 2 with the fetched refs.
 
+A ref's *tip* is the commit that it points to. `SourceRemote` reads tips in several ways:
+
+    presumed_tips   from the clone, without a fetch, so they may be outdated
+    fetched_tips    only those that this command has already fetched
+    current_tips    fetched again if necessary
+    matching_tips   listed for a glob such as `release/*`, which cannot be watched
+
 Other functions are separate from these steps:
 
 * `newer_tips` finds the tips to which the source commit's branch has moved on.
+* `allowed_tips` and `check_allowed_source` tell which other commits an environment may run from.
+* `as_squashed` returns the commit that a squash merge of a pull request would create.
 * `uncommitted_notice` warns a run from HEAD about uncommitted changes that would affect it. With --worktree, a run
   deploys those changes as a temporary commit, the *snapshot*. See `check_snapshot_source` and `snapshot_notice`.
 """
@@ -57,14 +66,11 @@ class Source(Struct, frozen=True):
     override: str | None = None
     snapshot: WorktreeSnapshot | None = None
     is_proposal: bool = False
-    """Whether the commit is only planned and not deployed, like that of a pull request or of its base branch."""
+    """Whether the commit is only planned and not deployed, even if `proposal` is None, as for a base branch's tip."""
     promotion: PromotionRecord | None = None
     """The record of the promotion that supplied the commit, if any."""
     proposal: Proposal | None = None
-    """The pull request or push that the command was asked to plan, if this is its commit.
-
-    A pull request's commit has both this field and `is_proposal`. The commit of its base branch has only `is_proposal`.
-    """
+    """The pull request or push that the command was asked to plan, if this is its commit."""
 
     @property
     def revision(self) -> str:
@@ -162,20 +168,17 @@ def watch_sources(workspace: Workspace, environments: Iterable[Environment]) -> 
 def newer_tips(remote: SourceRemote, environment: Environment, commit: str, as_of: str | None) -> dict[str, str]:
     """Fetch the tips to which a protected source commit's branch has moved on, and map each tip to its ref.
 
-    The branch is the first of these that applies:
+    For example, if `commit` is on `main`, which has since moved to commit B, the result is `{B: "refs/heads/main"}`.
 
-    1. `spec.source.revision`, if it is set.
-    2. The checkout's branch, if it is protected and contains the commit.
-    3. The protected refs that point to the commit.
-    4. Every protected branch that contains the commit, as for a merged feature branch.
-
-    Each tip was read no earlier than the state commit `as_of`.
+    A commit can be on several branches. `_candidate_tip_groups` yields them, the likeliest first, and the first group
+    that contains the commit is used. Each tip was read no earlier than the state commit `as_of`.
     """
     for group in _candidate_tip_groups(remote, environment, commit, as_of):
         refs_at_commit = {ref for ref, tip in group if tip == commit}
         other_tips = [(ref, tip) for ref, tip in group if tip != commit]
         if refs_at_commit:
-            # Offline, a branch has several tips, and the local one may be behind the fetched one.
+            # A ref that points to the commit is its branch, so ignore the other refs. That branch can still be ahead:
+            # offline, it is listed with both its local tip and its fetched one.
             other_tips = [(ref, tip) for ref, tip in other_tips if ref in refs_at_commit]
         ahead = {tip: ref for ref, tip in other_tips if precedes(remote.repository, remote.refs, commit, tip, ())}
         group_contains_commit = bool(refs_at_commit or ahead)
@@ -472,20 +475,20 @@ def _likeliest_refs(remote: SourceRemote, environment: Environment, commit: str)
 def _candidate_tip_groups(
     remote: SourceRemote, environment: Environment, commit: str, as_of: str | None
 ) -> Iterator[list[tuple[str, str]]]:
-    """Yield groups of (ref, tip) pairs for the four cases of `newer_tips`. Each is fetched only when it is needed."""
+    """Yield groups of (ref, tip) pairs that may be a commit's branch. Each is fetched only when it is needed."""
 
     def read(refs: Sequence[str]) -> list[tuple[str, str]]:
         if len(refs) > 1:
             remote.current_tips(*refs, as_of=as_of)  # one fetch for all
         return [(ref, tip) for ref in refs for tip in remote.current_tips(ref, as_of=as_of)]
 
-    # Case 1.
+    # An environment with `spec.source.revision` follows only that.
     if (revision := environment.source.revision) is not None:
         yield [(revision, tip) for tip in remote.revision_tips(revision, as_of)[:1]]
         return
-    # Case 2, or case 3 for the refs that an earlier search has found.
+    # Otherwise, try the checkout's branch first, or the refs that are already known to point to the commit.
     yield read(_likeliest_refs(remote, environment, commit))
-    # Cases 3 and 4, for all protected refs. `newer_tips` prefers those that point to the commit.
+    # Then try all protected refs, as for a merged feature branch. List globs only if no named ref is at the commit.
     patterns = _protected_patterns(remote, environment)
     tips = read([pattern for pattern in patterns if "*" not in pattern])
     if all(tip != commit for _, tip in tips):
@@ -552,5 +555,6 @@ def _input_files(unit: UnitContents, inputs: UnitInputs, changed_files: Content)
     for files in unit.inputs.files:
         if unit.contents[files.source].commit == changed_files.commit:
             yield from inputs.paths[files.source]
-            if not files.ignore:  # With an ignore file, `globs` has literal directory names instead.
+            # With an ignore file such as `.dockerignore`, `globs` are literal directory names, not patterns to match.
+            if not files.ignore:
                 yield from changed_files.selected_paths(files.globs)

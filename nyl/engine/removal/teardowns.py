@@ -8,8 +8,9 @@ Suppose that `app` uses `db`, and a commit removes both. A run with --allow-tear
 4. The scheduler calls `begin`, runs the teardown, and passes the result to `checkpoint`.
 5. `advance` returns `db`, which no longer waits for `app`.
 
-If another writer changes the state meanwhile, the run keeps its `LifecycleWork`, and repeats from step 2. A plan calls
-`Teardowns.preview`, which decides without starting anything. Otherwise, "preview" here is a preview environment.
+If another writer changes the state meanwhile, the run keeps its `LifecycleWork`, and repeats from step 2.
+
+The method `Teardowns.preview` is the dry run for a plan. Everywhere else, "preview" means a preview environment.
 
 Before step 2, the run has confirmed that the source removed the units (`removal_checks.py`), and that no newer commit
 restores them (`engine/run/newer_tip.py`). A run with --unit tears nothing down.
@@ -146,7 +147,15 @@ class LifecycleWork(Struct):
     A command configures it with methods such as `review_with`. It then marks the leaving units with `settle`, or with
     `record_requests` for `nyl teardown`, runs the `agenda`, and reports the `deletions`.
 
-    A dry run, such as a plan, has no `read`, `run`, `claims` or `find_claims`.
+    These fields reach outside the ledger:
+
+        read, run                           load a unit's recorded files, and call its driver
+        claims, find_claims                 find another unit that owns the same resources (check 3)
+        foreign, others                     find the consumers in other environments (check 4)
+        declared_needs, declared_readers    find dependencies in the source (checks 1 and 4)
+        review, current_directories         consult the reviewed plan (check 1) and Terragrunt's exclusions (check 2)
+
+    A dry run, such as a plan, lacks those of the first two rows. The results are in `settlement` and `record`.
     """
 
     facts: RunFacts
@@ -239,13 +248,17 @@ class LifecycleWork(Struct):
         undo_settlement(ledger, self.settlement, started_or_imported)
         record = self.record
         # The newer state may have a hold on a unit that this run changed without a teardown, so those changes are
-        # undone and decided again. `unused` units never ran, and `heirs` took over the producers of a released unit.
+        # undone and decided again. Besides the released and retained units, this concerns those that were dropped
+        # because they never ran (`unused`), and consumers that now record a released unit's producers (`heirs`).
         changed_without_teardown = {*record.released, *record.retained, *record.unused, *record.heirs}
         for name in changed_without_teardown - started_or_imported:
             ledger.dropped.discard(name)
             ledger.desired.pop(name, None)
-        # Finished teardowns are not decided again, so keep what the report says about them: the consumers that were
-        # overridden, the previews that used them, the resources that may remain, and how a wait ended.
+        # Finished teardowns are not decided again, so keep what the report says about them:
+        #   allowed      the consumers that --allow-dependents overrode
+        #   previews     the previews that used the unit
+        #   incomplete   the resources that may remain
+        #   confirmed    how the wait for the resources to disappear ended, such as by an operator's confirmation
         self.record = TeardownRecord(
             allowed=record.allowed, previews=record.previews, incomplete=record.incomplete, confirmed=record.confirmed
         )
@@ -335,7 +348,8 @@ class Teardowns:
         """Unit -> the result of `work.current_directories`. `_check_exclusions` fills it for `begin`."""
         self._claims_requested: set[str] = set()
 
-    # The scheduler's interface
+    # The scheduler's interface. It calls `ready` while no teardown is running, and `advance` after each one.
+    # `ended` names the units whose teardown has ended in this run.
 
     def total(self, ended: Collection[str]) -> int:
         """Return the number of leaving and finished units."""
@@ -363,9 +377,12 @@ class Teardowns:
     def advance(self, name: str) -> Unblocked:
         """Return the units that can continue now that the scheduler has finished a step of a unit.
 
-        If `db` has just been torn down, the result has its producer `net`, unless that waits for another consumer too.
-        If `db` needs no teardown, its step was the empty one from `_continue_deletion`, and it is retained or released
-        here. If `db` is still to be torn down, the result can have only `db` itself.
+        Suppose that `db` uses `net`, and that both are leaving. There are three cases for `advance("db")`:
+
+        * `db` has been torn down. The result can have `net`, unless that waits for another consumer too.
+        * `db` needs no teardown, as after the empty step from `_continue_deletion`. It is retained or released now,
+          and `net` continues as in the first case.
+        * `db` is still to be torn down. The result can have only `db` itself.
         """
         unblocked = Unblocked()
         if name not in self.ledger.dropped:
@@ -373,7 +390,8 @@ class Teardowns:
             if not is_done:
                 self._add_if_ready(name, unblocked)
                 return unblocked
-        # `_decide_unit` has told the graph which consumers each producer waits for. Strike this unit from those lists.
+        # `_decide_unit` has recorded in the graph that `net` waits for `db`. `complete` ends that wait, and returns the
+        # producers that wait for no other consumer.
         no_longer_waiting = self._protection.graph.complete(name, removed=name in self.ledger.dropped)
         for producer in no_longer_waiting:
             if self._is_selected(producer):
@@ -446,8 +464,8 @@ class Teardowns:
             self._decide_unit(producer, unfinished={})
             self._add_if_ready(producer, unblocked)
         else:
-            # The run may learn of a hold with its next push, so the unit is retained or released only after that.
-            # The scheduler runs a deferred step after its push, and then calls `advance`, which does the work.
+            # Do not retain or release the unit yet, because the run's next push may reveal a hold on it. The scheduler
+            # runs a deferred step after that push and then calls `advance`, so an empty step postpones the decision.
             unblocked.deferred[producer] = lambda: None
 
     def _add_if_ready(self, name: str, unblocked: Unblocked) -> None:
@@ -548,7 +566,7 @@ class Teardowns:
         """Collect the inputs of check 1, apart from those that need the unit's driver."""
         effect = self._effect(name, document)
         observed = self.ledger.observed_of(name)
-        # Only a preview environment retries every unit. Unlike `work.preview`, this is also set in a dry run.
+        # `lifecycle_work` sets `retries` exactly in a preview environment. `work.preview` would be None in a dry run.
         is_preview = self.work.kinds.retries
         return TeardownFacts(
             document,

@@ -10,6 +10,15 @@ creates `.terraform`. The next reset deletes both paths, and has Git restore `ma
 
 A *filtered* file is one that passes through a Git filter, such as git-crypt. The caller supplies its real contents, or
 marks it as *unavailable* if the filter is not set up or failed. An unavailable file keeps its committed contents.
+
+A reset has two parts. First, `_reset_files` chooses one of these methods:
+
+    _write_target    fills a new or emptied checkout
+    _undo_changes    restores the same commit and paths, using inotify or a scan
+    _switch_commit   removes the unit's changes, and has Git move to another commit
+
+Then `_restore_dot_git_directories` rewrites each `.git` directory that the unit changed, or whose copy of the index is
+outdated because Git has just written files.
 """
 
 import os
@@ -77,12 +86,14 @@ class CheckoutSlot:
         self._new_directory_mode = 0
         """The mode of a new directory, to which all directories are reset."""
         self._change_watch: Watch | None = None
+        """Reports the paths that a unit changed. `_read_watch` is separate, and serves only `watch_reads`."""
         self._read_watch: Watch | None = None
         self._clones: tuple[Clone, ...] = ()
         self._dot_git_directories: dict[str, GitDirectory] = {}
         """By path, such as `.git` or `vendor/lib/.git`. Each detects and undoes its own changes."""
         self._filtered: FilteredContents = {}
         self._filtered_stamps: dict[str, Stamp] = {}
+        """Taken after the real contents were written. They override the outdated stamps in the index."""
 
     def reset(
         self,
@@ -276,7 +287,9 @@ class CheckoutSlot:
                 if stamp.mode != self._new_directory_mode:
                     (self._tree / path).chmod(stat.S_IMODE(self._new_directory_mode))
             elif stamp.indexed == expected and stamp.changed < self._finished_ns:
-                intact += 1  # The file has the stamp from the index, and any write would have changed that stamp.
+                # The file's stamp, reduced to the fields that the index stores, is as it was at the checkout. Its ctime
+                # (`changed`) is from an earlier clock tick, so any write since would have altered it.
+                intact += 1
             elif "/" not in path or posixpath.dirname(path) in pristine:
                 # Paths in an added directory are skipped, because they were removed with that directory.
                 self._remove_if_exists(path)
@@ -304,7 +317,8 @@ class CheckoutSlot:
         return {"": self._objects_from} | {submodule.path: submodule.repository for submodule in self._submodules}
 
     def _restore_missing_files(self) -> None:
-        self._flag_filtered("--no-skip-worktree", available=False)  # `checkout-index` would skip these files.
+        # `_write_filtered` flags the unavailable files as skip-worktree, which would make `checkout-index` skip them.
+        self._flag_filtered("--no-skip-worktree", available=False)
         for path in self._repositories():
             self._checked_git(path, "checkout-index", "--all", "--force", "--index", "--quiet")
         self._complete_checkout()
@@ -364,7 +378,7 @@ class CheckoutSlot:
             return
         by_repository: dict[str, list[str]] = {}
         for path, content in self._filtered.items():
-            if isinstance(content, bytes) == available:
+            if isinstance(content, bytes) == available:  # An unavailable file has a marker instead of bytes.
                 # The file belongs to the innermost submodule around it, or else to the top-level repository.
                 parents = (clone.path for clone in self._clones if path.startswith(f"{clone.path}/"))
                 submodule = max(parents, key=len, default="")
@@ -415,7 +429,7 @@ class CheckoutSlot:
         self._finished_ns = next_file_time(self._git_dir / "clock")
 
     def _schedule_new_dot_git_directories(self) -> None:
-        """Make `_restore_dot_git_directories` write each `.git` directory again, with a copy of the current index."""
+        """Give each repository a new `GitDirectory`, whose first `restore` always writes, and copies the new index."""
         self._dot_git_directories = {}
         if self._target is None or self._target.paths is not None:
             return

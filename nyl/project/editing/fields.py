@@ -24,7 +24,7 @@ from nyl.core.yaml.io import load_document
 _DOCUMENT_MARKER = re.compile(r"^(?:---|\.\.\.)(?!\S)", re.MULTILINE)
 _COMMENT = re.compile(r"[ \t]*(?<!\S)#.*")
 _INDENT_STEP = "  "
-_END_OF_LIST = None  # stands for the next item of a comment that follows the last one
+_END_OF_LIST = None  # Comments are keyed by the list item below them. This is the key of those after the last item.
 _Value = str | list[str]
 """A string that needs no quotes, or a non-empty sorted list of them."""
 

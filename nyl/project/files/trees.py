@@ -260,7 +260,7 @@ class TreeReads(Struct, frozen=True):
     folders: Mapping[str, str]
     """Digest of the recursive listing, by directory."""
     names: Mapping[str, str]
-    """Digest of the matching project files, by suffix."""
+    """For each suffix that `files` was asked for, such as `.yaml`, a digest of the matching paths and identities."""
 
     def hold_in(self, tree: WholeTree) -> bool:
         """Return whether the same reads produce the same results in `tree`."""

@@ -24,7 +24,8 @@ it back to commit A. A report can then come from two kinds of run:
 * A later run finds `prod` at A, the *kept commit*. A suggested `nyl reconcile --source A` must leave A deployed.
 
 `WorkflowChooser.workflow` makes the choice. `workflow_for` calls it for one command, and `rollback_workflows` for the
-steps of a rollback.
+steps of a rollback. The private methods take the command, `line`, and `options`: the option names that the workflow
+must still account for. For example, "source" is removed once the revision has been chosen.
 """
 
 from collections.abc import Mapping
@@ -71,7 +72,10 @@ COMMANDS_WITH_SOURCE = ("plan", "reconcile")
 JOB_FILE_OPTIONS = ("plan", "shown")
 """The options that name a file of this job, such as `--plan FILE`. The file is deleted when the job ends."""
 _LIMITING_OPTIONS = frozenset({"unit", "leaving", *JOB_FILE_OPTIONS})
-"""Options that limit a reconcile. A workflow needs none of them, as it applies only changes that a person has seen."""
+"""Options that narrow a reconcile to some units, to the removed units (--leaving), or to a plan that a person has seen.
+
+A suggested workflow omits them, because a workflow applies only changes that a person has seen anyway.
+"""
 
 
 @dataclass(frozen=True)
@@ -119,10 +123,10 @@ class WorkflowChooser:
         ends_pause = line.resumes
         if ends_pause and approve_url(self.context):
             return self._approve(line)
-        # The next two cases must not deploy the branch's tip, which the workflow from `_by_options` may do.
-        if self._selects_kept_commit(line):
+        # `_by_options` may choose a workflow that deploys the branch's tip, which would undo a rollback or hotfix.
+        if self._selects_kept_commit(line):  # The rollback or hotfix is already deployed.
             return self._preserving_kept_commit(line, options - {"source"})
-        if line.name in COMMANDS_WITH_SOURCE and self.context.chosen_revisions:
+        if line.name in COMMANDS_WITH_SOURCE and self.context.chosen_revisions:  # This run deploys it.
             revision = self.context.chosen_revisions.get(line.environment)
             return self._deploy_or_rollback_operation(revision, line, options - {"source"})
         return self._by_options(line, options)
@@ -176,7 +180,10 @@ class WorkflowChooser:
         return self._deploy_or_rollback_operation(line.values("source")[0], line, options)
 
     def _deploy_or_rollback_operation(self, revision: str | None, line: CommandLine, options: set[str]) -> str | None:
-        """Replace a plan or a reconcile of `revision` with the operation `deploy`, or `rollback` during a rollback."""
+        """Replace a plan or a reconcile of `revision` with the operation `deploy`, or `rollback` during a rollback.
+
+        A command that is suggested only for reading a plan becomes a reference to this run's summary instead.
+        """
         operation = "rollback" if self.context.is_rollback else "deploy"
         if not revision or operation not in self.context.operations:
             return None
@@ -197,7 +204,7 @@ class WorkflowChooser:
             operation=operation,
             environment=line.environment,
             revision=revision,
-            id=" ".join(line.digests),
+            id=" ".join(line.digests),  # For `deploy` and `rollback`, this input takes the digests to approve.
             reason=REASON,
             **{"plan-only": "true" if line.has("dry-run") else ""},
         )

@@ -187,7 +187,7 @@ def _object(node: Node) -> Expression:
 
 
 def _loop(intro: Node, *operands: Expression) -> Expression:
-    """Convert a loop that begins with `for key, value in collection`. If it has no key, that name is empty."""
+    """Return `("for", [key, value], collection, *operands)` for `for key, value in collection`. `key` may be ""."""
     names = ["", *map(_text, _children(intro, "identifier"))][-2:]
     return ("for", names, *_operands(intro), *operands)
 
