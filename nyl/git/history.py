@@ -269,7 +269,7 @@ def search_history(
     if not repository.is_shallow:
         return False
     tips = _peel_tags(repository, tips)
-    requested_frontier: dict[str, int] = {}  # The tips' frontier, if the previous round requested all of it.
+    last_requested_frontier: dict[str, int] = {}  # The tips' frontier, if the previous round requested all of it.
     depths = chain(_DEPTHS, repeat(FULL_DEPTH))
     while True:
         # 1. Search the history that is known so far.
@@ -285,7 +285,7 @@ def search_history(
         tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
             return False
-        if tip_frontier == requested_frontier:  # The previous round fetched none of their parents.
+        if tip_frontier == last_requested_frontier:  # The previous round fetched none of their parents.
             return None
         commit_frontier = graph.cut_off(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
@@ -304,7 +304,7 @@ def search_history(
         if outcome is CommitFetch.REJECTED and refs:
             remote.fetch_depth(FULL_DEPTH, *refs)
         requested_whole_frontier = wanted >= tip_frontier.keys()
-        requested_frontier = tip_frontier if requested_whole_frontier else {}
+        last_requested_frontier = tip_frontier if requested_whole_frontier else {}
 
 
 def is_ancestor(repository: Repository, commit: str, tips: Iterable[str]) -> bool:
@@ -559,7 +559,7 @@ def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str])
 def _peel_tags(repository: Repository, tips: Collection[str]) -> list[str]:
     """Replace the local annotated tags among `tips` with their commits."""
     commits = _rev_list(repository, tips, (), "--no-walk") if tips else []
-    others = set(tips).difference(commits)  # Tags, and objects that the clone lacks. The latter are kept.
+    tags_or_missing = set(tips).difference(commits)  # Tags, and objects that the clone lacks. The latter are kept.
     options = ("--no-walk", "--objects", "--no-object-names", "--filter=tree:0")
-    tags = _rev_list(repository, others, (), *options) if others else []
-    return [*commits, *others.difference(tags)]
+    local_objects = _rev_list(repository, tags_or_missing, (), *options) if tags_or_missing else []
+    return [*commits, *tags_or_missing.difference(local_objects)]

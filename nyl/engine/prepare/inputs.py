@@ -142,16 +142,16 @@ class InputReader:
         self, units: Iterable[UnitContents], selections: Mapping[str, InputSelection]
     ) -> dict[str, str | None]:
         """Return SHA-256 digests by blob ID, with None for Git LFS pointers."""
-        owners = {
+        repository_by_oid = {
             file.oid: declared.contents[source].repository
             for declared in units
             for source, file in selections[declared.unit.name].files
             if not file.submodule
         }
-        known = self._cached_digests.get_many(owners)
+        known = self._cached_digests.get_many(repository_by_oid)
         fresh: dict[str, str | None] = {}
         for repository, reader in list(self._readers.items()):
-            unread = [oid for oid, owner in owners.items() if owner is repository and oid not in known]
+            unread = [oid for oid, owner in repository_by_oid.items() if owner is repository and oid not in known]
             for oid, facts in reader.sha256_many(unread).items():
                 fresh[oid] = None if facts.lfs_pointer else f"sha256:{facts.sha256}"
         if fresh:

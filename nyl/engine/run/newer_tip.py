@@ -152,12 +152,12 @@ class NewerTip:
         `executions` names the units that may run. `deletions` has the leaving units, and `teardowns` those of them
         whose resources would be destroyed. An invalid tip alone raises nothing, and only limits the run.
         """
-        leaving = {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()}
-        self._check_work_is_wanted(executions, leaving, teardowns)
+        deletion_kinds = {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()}
+        self._check_work_is_wanted(executions, deletion_kinds, teardowns)
         # A unit that runs only for a producer, for drift or for a retry has no change that a commit could revert.
         changed = [name for name in executions if not self._own.is_deployed(name, self._ledger)]
-        if changed or leaving or self._ledger.renames:
-            self._check_for_reverts(changed, leaving)
+        if changed or deletion_kinds or self._ledger.renames:
+            self._check_for_reverts(changed, deletion_kinds)
         self._check_approvals(executions)
 
     @property
@@ -196,7 +196,7 @@ class NewerTip:
     # The three checks
 
     def _check_work_is_wanted(
-        self, executions: list[str], leaving: Mapping[str, Kind], teardowns: list[DesiredUnit]
+        self, executions: list[str], deletion_kinds: Mapping[str, Kind], teardowns: list[DesiredUnit]
     ) -> None:
         """Stop the job if the tip undoes its work. If the tip is invalid, record the error instead."""
         try:
@@ -207,13 +207,13 @@ class NewerTip:
             self._tip_error = error
             return
         comparisons = {name: self._compare_with_receipt(name, tip) for name in executions}
-        work = PendingWork(comparisons, leaving, self._ledger.renames)
+        work = PendingWork(comparisons, deletion_kinds, self._ledger.renames)
         if tip is None:
             undone = [f"no longer declares {self._environment}"]
             raise superseded_error(self._environment, self._source, self.commit, undone)
         self._stop_if_undone(work, declared, self.commit)
 
-    def _check_for_reverts(self, changed: list[str], leaving: Mapping[str, Kind]) -> None:
+    def _check_for_reverts(self, changed: list[str], deletion_kinds: Mapping[str, Kind]) -> None:
         """Stop the job if a later commit reverts its work, even if that commit is otherwise invalid."""
         history = BranchHistory(self._invocation.workspace, self._source, self.commit, self._input_files(changed))
         earlier_commits_of = cache(partial(self._commits_back_to_deployed, history))
@@ -228,7 +228,7 @@ class NewerTip:
                     comparison = self._compare_missing_unit(name, commit)
                 if comparison is not None:
                     comparisons[name] = comparison
-            self._stop_if_undone(PendingWork(comparisons, leaving, self._ledger.renames), declared, commit)
+            self._stop_if_undone(PendingWork(comparisons, deletion_kinds, self._ledger.renames), declared, commit)
 
     def _check_approvals(self, executions: list[str]) -> None:
         """Stop the job if the tip has a stricter `approval` for a unit, even if the tip is otherwise invalid."""

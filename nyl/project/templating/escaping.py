@@ -109,7 +109,7 @@ class Printer:
             name = _CAPTURE if id(output) in captured else _PRINT
             for index, node in enumerate(output.nodes):
                 if not isinstance(node, nodes.TemplateData):
-                    literals = tuple(part.value for part in _operands(node) if isinstance(part, nodes.Const))
+                    literals = tuple(operand.value for operand in _operands(node) if isinstance(operand, nodes.Const))
                     output.nodes[index] = _apply_filter(node, name, int(_origin(node, origins)), literals)
 
     @pass_context  # prevents evaluation at compile time
@@ -211,7 +211,7 @@ class Insertion:
 
     def _insert(self) -> str:
         draft = self._draft
-        parts = []
+        pieces = []
         position = 0
         last_placeholder = draft.rfind(PLACEHOLDER)
         for span in scan_spans(draft):  # each scalar, alias and comment
@@ -221,12 +221,12 @@ class Insertion:
             if PLACEHOLDER in source:
                 self._line += draft.count("\n", position, span.start)
                 text = self._replace(span, source)
-                parts += [self._fill(draft[position : span.start]), text]
+                pieces += [self._fill(draft[position : span.start]), text]
                 if added := text.count("\n") - source.count("\n"):
                     self._added_lines.append((self._line, added))
                 self._line += source.count("\n")
                 position = span.end
-        return "".join(parts) + self._fill(draft[position:])
+        return "".join(pieces) + self._fill(draft[position:])
 
     def _replace(self, span: Span, source: str) -> str:
         if span.kind == "comment":
@@ -357,8 +357,8 @@ class Insertion:
             fix = f"use `| tojson` to write `{flow_text(part)}`"
             self.problems.append(ValueProblem(line, reason, native_fix or fix))
         elif part is None:
-            null = "native" if native_fix else "tojson"
-            fix = f"set the value, or use `| default('', true)` for an empty string or `| {null}` for `null`"
+            null_filter = "native" if native_fix else "tojson"
+            fix = f"set the value, or use `| default('', true)` for an empty string or `| {null_filter}` for `null`"
             self.problems.append(ValueProblem(line, "null is inserted into a string", fix, is_error=True))
         elif _PYTHON_NOTATION.search(str(part)):
             reason = f"a {'mapping' if isinstance(part, dict) else 'list'} is inserted into a string"
