@@ -620,13 +620,13 @@ class Resolver:
             repair = repair_of(self.ledger.observed_of(unit.name))
             return replace(resolution, decision=permit_unevaluated(resolution.decision, repair))
         candidate = self._candidate(unit, resolution.key, resolution.resolved_spec, resolution.decision)
-        decision = permit(candidate, self._rules)
-        review = self._review_for(unit, candidate.key, resolution.references, decision)
+        unreviewed = permit(candidate, self._rules)
+        review = self._review_for(unit, candidate.key, resolution.references, unreviewed)
         if review is not None:
             reviewed = replace(candidate, review=review)
             return replace(resolution, decision=permit(reviewed, self._rules))
-        permitted = replace(resolution, decision=decision)
-        if decision.status is DecisionStatus.CURRENT:
+        permitted = replace(resolution, decision=unreviewed)
+        if unreviewed.status is DecisionStatus.CURRENT:
             return self._with_retest(unit, permitted, candidate)
         return permitted
 

@@ -234,12 +234,12 @@ def as_last_executed(
     last_deployed = last_success(recorded, observed) if recorded and derived else None
     if last_deployed is None or receipt is None:
         return resolved_spec
-    known_keys = set(dependency_keys(last_deployed.resolved_spec).values())
-    ran_before = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
-    added_keys = {producer.execution_key for producer in ran_before} - known_keys
-    if not added_keys:
+    deployed_keys = set(dependency_keys(last_deployed.resolved_spec).values())
+    already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
+    keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_keys
+    if not keys_added_by_upgrade:
         return resolved_spec
-    earlier_spec = without_reruns(resolved_spec, added_keys)
+    earlier_spec = without_reruns(resolved_spec, keys_added_by_upgrade)
     return earlier_spec if execution_key(driver, earlier_spec, inputs) == receipt.execution_key else resolved_spec
 
 
@@ -261,9 +261,9 @@ def differs_only_in_unused_files(
         return False
     if not unused and not any(file.unused for file in recorded.inputs.files):
         return False
-    used = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
-    before = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used))
-    return before == execution_key(driver, spec, inputs)
+    used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
+    recomputed_key = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used_files))
+    return recomputed_key == execution_key(driver, spec, inputs)
 
 
 def changed_inputs(

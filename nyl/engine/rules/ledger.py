@@ -285,9 +285,9 @@ class Ledger(Struct, dict=True):
         new_names = self.renames.values()
         renamed = with_replaced_attempts(renamed, snapshot, new_names)
         # The state may already have a record under the new name. The rename replaces it, but keeps its hold.
-        replaced = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
-        holds = {document.unit.name: document.hold for document in replaced if document.hold}
-        return replace(self, snapshot=renamed, before_renames=snapshot, holds=holds | self.holds)
+        overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
+        kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
+        return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
 
 
 def find_renames(
