@@ -417,13 +417,13 @@ def mask_address(address: str, masker: Masker, runner_values: RunnerValues | Non
     `disk["alice"]` and `disk["bob"]` could both become `disk["***"]`. If the key is a hidden value or one of the
     `runner_values`, a hash of the address keeps them apart, as in `disk["***"] (3285d39e)`.
     """
-    without_secrets = _before_hashing(masker).mask(address)
-    masked = _for_addresses(masker).mask(address)
+    hash_input = _hash_input_masker(masker).mask(address)
+    masked = _address_masker(masker).mask(address)
     if runner_values:
         masked = runner_values.mask_data(masked)
-    if masked == without_secrets:
+    if masked == hash_input:
         return masked
-    return f"{masked} ({digest(without_secrets)[-8:]})"
+    return f"{masked} ({digest(hash_input)[-8:]})"
 
 
 def is_ambiguous(address: str, masker: Masker) -> bool:
@@ -432,14 +432,14 @@ def is_ambiguous(address: str, masker: Masker) -> bool:
     This happens if the address contains a secret, such as one from the unit's `env.secrets`. Secrets are masked before
     the address is hashed, because a short secret could be guessed from its hash.
     """
-    return MASK in _before_hashing(masker).mask(address)
+    return MASK in _hash_input_masker(masker).mask(address)
 
 
-def _before_hashing(masker: Masker) -> Masker:
+def _hash_input_masker(masker: Masker) -> Masker:
     return masker.unhashable if isinstance(masker, DisplayMasker) else masker
 
 
-def _for_addresses(masker: Masker) -> Masker:
+def _address_masker(masker: Masker) -> Masker:
     return masker.portable if isinstance(masker, DisplayMasker) else masker
 
 

@@ -137,20 +137,22 @@ class NamedFiles(Struct, frozen=True, dict=True):
         if "teardown" not in self.spec:
             return set()
         teardown, _ = teardown_step(self.spec)
-        step_scripts = set(filter(self._is_script, self._tracked_files(self._verify_and_teardown_paths)))
+        verify_teardown_scripts = set(filter(self._is_script, self._tracked_files(self._verify_and_teardown_paths)))
         changed = self.tree.remember(("changed-since", recorded), lambda tree: _changed_files(recorded, tree))
         # 1. The teardown may read the files that its scripts name, and those that match its patterns.
-        on_command_line = self._named_in_command_line(teardown)
-        teardown_paths = self._follow_scripts(on_command_line)
-        named_by_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(on_command_line))
-        matched_by_teardown = self._matched_by_step(changed - step_scripts, teardown, teardown_paths, step_scripts)
+        named_in_argv = self._named_in_command_line(teardown)
+        teardown_paths = self._follow_scripts(named_in_argv)
+        named_by_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(named_in_argv))
+        matched_by_teardown = self._matched_by_step(
+            changed - verify_teardown_scripts, teardown, teardown_paths, verify_teardown_scripts
+        )
         read_by_teardown = matched_by_teardown | (changed & named_by_scripts)
         # 2. Keep those that also match a pattern of `command`.
         command = arguments(self.spec["command"])
-        return self._matched_by_step(read_by_teardown, command, self._deploy_paths, step_scripts)
+        return self._matched_by_step(read_by_teardown, command, self._deploy_paths, verify_teardown_scripts)
 
     def _matched_by_step(
-        self, files: Set[str], argv: Sequence[str], named_paths: Iterable[str], step_scripts: Set[str]
+        self, files: Set[str], argv: Sequence[str], named_paths: Iterable[str], verify_teardown_scripts: Set[str]
     ) -> set[str]:
         """Return those of `files` that match a pattern in a step's `argv`, or in the scripts among its `named_paths`.
 
@@ -161,13 +163,15 @@ class NamedFiles(Struct, frozen=True, dict=True):
         for script, script_patterns in self.tree.parse("script-patterns/2", scripts, _script_patterns).items():
             patterns |= self._candidate_paths(script_patterns, posixpath.dirname(script))
         # `cd ops && ./down.sh` mentions `ops` to run a script there, which does not mean that it reads all of `ops`.
-        script_directories = {str(parent) for script in step_scripts for parent in PurePosixPath(script).parents}
+        script_directories = {
+            str(parent) for script in verify_teardown_scripts for parent in PurePosixPath(script).parents
+        }
         patterns = set(map(posixpath.normpath, patterns)) - script_directories
         computed_patterns = {pattern for pattern in patterns if _COMPUTED in pattern}
         matched = set()
         for file in files:
             # Only a computed path counts as reading a script: `. env/$NAME.sh` may, but `chmod +x *.sh` does not.
-            applicable = computed_patterns if file in step_scripts else patterns
+            applicable = computed_patterns if file in verify_teardown_scripts else patterns
             if any(_matches_file_or_parent(pattern, file) for pattern in applicable):
                 matched.add(file)
         return matched

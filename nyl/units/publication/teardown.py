@@ -207,10 +207,10 @@ class _Teardown:
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
         # Even without children, the catalog or the ApplicationSet may manage Applications that left the branch earlier.
-        watches_parent = observes and _has_catalog_or_application_set(tree)
+        watches_catalog_or_set = observes and _has_catalog_or_application_set(tree)
         awaited = _awaited_applications(tree)
         # `former_children` are those at the receipt's commit. None means that they are unknown, so nyl must wait.
-        if not awaited and tree.former_children is not None and not watches_parent:
+        if not awaited and tree.former_children is not None and not watches_catalog_or_set:
             return self._remove_tree(Over("there were no Applications to wait for"), expects_tree=False)
 
         is_right_cluster = False
@@ -241,15 +241,15 @@ class _Teardown:
         """Return `Over` if phase two may start now."""
         began = time.monotonic()
         wait, observation = self._observe(wait)
-        result = over_by_policy(self._policy, wait, self._commit_time(), observation)
-        if result is None:
+        wait_end = over_by_policy(self._policy, wait, self._commit_time(), observation)
+        if wait_end is None:
             return Waiting(why_it_waits(self._policy, wait, observation, self._confirm_command.line), wait.progress)
         ended_in_earlier_call = bool(wait.confirmed)
         if ended_in_earlier_call or time.monotonic() - began < _HOLD_CHECK_SECONDS:
-            return result
+            return wait_end
         # The wait is over, but an operator may have put a hold on the unit during the observation. Record why the
         # wait ended and return, so that the engine checks for a hold. The next call starts phase two immediately.
-        end_reason = result.confirmed
+        end_reason = wait_end.confirmed
         return Waiting(end_reason, replace(wait, confirmed=end_reason).progress, again=True)
 
     def _observe(self, wait: Wait) -> tuple[Wait, ClusterObservation | None]:
@@ -296,21 +296,21 @@ class _Teardown:
     def _kubectl(self) -> ClusterClient:
         return ClusterClient(self._context, argocd_context(self._source, self._unit.spec["target"]))
 
-    def _run_phase_two(self, result: Over, *, expects_tree: bool = False) -> TeardownOutcome:
-        return self._update_branch(partial(self._remove_tree, result, expects_tree=expects_tree))
+    def _run_phase_two(self, wait_end: Over, *, expects_tree: bool = False) -> TeardownOutcome:
+        return self._update_branch(partial(self._remove_tree, wait_end, expects_tree=expects_tree))
 
-    def _remove_tree(self, result: Over, *, expects_tree: bool) -> TeardownOutcome:
+    def _remove_tree(self, wait_end: Over, *, expects_tree: bool) -> TeardownOutcome:
         """Run phase two. It fails if files were edited outside nyl. With `--allow-incomplete`, it leaves them."""
         tree = self.tree(expects_tree=expects_tree)
         if isinstance(tree, Failed):
             return tree
         if isinstance(tree, Removed):
-            return _removed(result, tree.incomplete)
+            return _removed(wait_end, tree.incomplete)
         if tree.edits and not self._order.allow_incomplete:
             return _edit_failure(tree)
         self._push_removal(tree, withdrawal_of_tree(tree.index, tree.digests))
         leftovers = f"edited files remain in {tree.place}: {enumerated(tree.edits)}" if tree.edits else ""
-        return _removed(result, leftovers)
+        return _removed(wait_end, leftovers)
 
     def _push_removal(self, tree: CurrentTree, removal: Withdrawal) -> None:
         """Push a removal. Raises NYL-RUN-CANCELLED if the unit was cancelled or timed out first."""
@@ -350,9 +350,9 @@ def _find_catalog(applications: list[TreeApplication]) -> TreeApplication | None
     return next((application for application in applications if application.is_catalog), None)
 
 
-def _removed(result: Over, leftovers: str) -> Removed:
-    incomplete = "; ".join(part for part in (result.incomplete, leftovers) if part)
-    return Removed(incomplete, result.confirmed)
+def _removed(wait_end: Over, leftovers: str) -> Removed:
+    incomplete = "; ".join(part for part in (wait_end.incomplete, leftovers) if part)
+    return Removed(incomplete, wait_end.confirmed)
 
 
 def _edit_failure(tree: CurrentTree) -> Failed:
