@@ -110,20 +110,20 @@ class Protection:
         pass_through = set(filter(self._retention.is_pass_through, leaving - torn_down))
 
         # `nyl teardown --all` keeps the resources of these units, such as `data`.
-        kept = {name for name in leaving if keeps_resources(recorded[name], before_run.get(name), self._work.kinds)}
+        retained = {name for name in leaving if keeps_resources(recorded[name], before_run.get(name), self._work.kinds)}
         # They reach their producers through these pass-through units, such as `ready`.
-        used_by_kept: set[str] = set()
-        for name in kept - torn_down:
-            used_by_kept |= pass_through & self._retention.reachable_via_pass_through(name, self._needs)
+        local_links: set[str] = set()
+        for name in retained - torn_down:
+            local_links |= pass_through & self._retention.reachable_via_pass_through(name, self._needs)
         # `server` may be in another environment, which could tear it down once `data` and `ready` are released.
-        foreign_producers = self._foreign_producers(kept | used_by_kept)
+        foreign_producers = self._foreign_producers(retained | local_links)
         # Or `data` may be in another environment, while `ready` and `server` are in this one.
-        used_by_foreign = self._pass_through_with_foreign_consumers(pass_through, torn_down)
+        foreign_links = self._pass_through_with_foreign_consumers(pass_through, torn_down)
 
-        protectors = (kept | used_by_kept | used_by_foreign) - torn_down
+        candidates = (retained | local_links | foreign_links) - torn_down
         producers_first = reversed(self.consumers_first)
         # The result omits a unit if nothing threatens its producers, so that it can be released.
-        return protecting_units(self._needs, producers_first, protectors, torn_down, foreign_producers)
+        return protecting_units(self._needs, producers_first, candidates, torn_down, foreign_producers)
 
     def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
         """Return each unit's producers in other environments, unless --allow-dependents ends their protection."""
@@ -156,9 +156,11 @@ class Protection:
         """Invert `protected_by`, and omit the pass-through units: `server` is protected by `data`, not by `ready`."""
         if self._work.permissions.allow_dependents:
             return {}
-        protected = self.protected_by
-        by_persistent_unit = {name: protected[name] for name in protected if not self._retention.is_pass_through(name)}
-        return needed_producers(self._needs, by_persistent_unit)
+        producers = self.protected_by
+        without_pass_through = {
+            name: producers[name] for name in producers if not self._retention.is_pass_through(name)
+        }
+        return needed_producers(self._needs, without_pass_through)
 
     # 2. Released units
 
@@ -211,8 +213,8 @@ class Protection:
         """Return a unit's consumers in other environments, including persistent ones behind a pass-through unit."""
         found = list(self._work.foreign(name))
         is_recreated = may_be_recreated(document, self._work.owned)
-        local = self._retention.reachable_via_pass_through(name, self.graph.consumers)
-        for pass_through in sorted(filter(self._retention.is_pass_through, local)):
+        local_users = self._retention.reachable_via_pass_through(name, self.graph.consumers)
+        for pass_through in sorted(filter(self._retention.is_pass_through, local_users)):
             for consumer in self._persistent_foreign_consumers(pass_through):
                 # If the unit will be created again, only a tombstone stops its teardown, as in `local_consumers`.
                 if consumer.is_tombstone_with_retain or not is_recreated:

@@ -78,8 +78,8 @@ def load_ledger(
         if not (skips_invalid_renames and is_invalid_rename):
             raise
         renames = {}
-    before_renames = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = before_renames.overlay(snapshot)  # Its snapshot has the new names.
+    empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
+    ledger = empty_ledger.overlay(snapshot)  # Its snapshot has the new names.
     # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
@@ -269,13 +269,15 @@ def _push_saved_run(store: StateStore, saved: "SavedRun", snapshot: StateSnapsho
     return record.state is RunState.FINISHED or record.run not in live_runs
 
 
-def _push_with_retries(store: StateStore, saved: RunRef, snapshot: StateSnapshot, identity: Identity) -> StateSnapshot:
+def _push_with_retries(
+    store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot, identity: Identity
+) -> StateSnapshot:
     """Push the saved results that the remote lacks, and return the state as it was last read."""
     access = store.access
-    run = saved.record.run
+    run = saved_ref.record.run
     refusals = 0
     for _ in attempts(access.clock.sleep, _TRIES):
-        updates = _prepare_push(store, saved, snapshot, Committer(identity, access.clock.now()))
+        updates = _prepare_push(store, saved_ref, snapshot, Committer(identity, access.clock.now()))
         if not updates:
             access.on_wait(f"the saved run {run} has no results that are missing from the state")
             return snapshot
@@ -286,96 +288,98 @@ def _push_with_retries(store: StateStore, saved: RunRef, snapshot: StateSnapshot
 
         before_push = snapshot
         snapshot = store.read()
-        remote_run = snapshot.runs.get(run)
+        remote_ref = snapshot.runs.get(run)
         # The push may have arrived although it was reported as failed.
         run_update = updates[0]
-        if remote_run is not None and remote_run.commit == run_update.new:
+        if remote_ref is not None and remote_ref.commit == run_update.new:
             return snapshot
         # If a ref moved, the push only lost a race. Otherwise the remote refused it.
-        has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_run != before_push.runs.get(run)
+        has_ref_moved = snapshot.lease_commit != before_push.lease_commit or remote_ref != before_push.runs.get(run)
         refusals = 0 if has_ref_moved else refusals + 1
         access.check_refusals(refusals, result)
     raise contended(access.refs, _TRIES)
 
 
-def _prepare_push(store: StateStore, saved: RunRef, snapshot: StateSnapshot, committer: Committer) -> list[RefUpdate]:
+def _prepare_push(
+    store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot, committer: Committer
+) -> list[RefUpdate]:
     """Write the commits to push, and return the ref updates. The list is empty if the saved run adds nothing.
 
     The first update is the run ref's. A second one releases the lease, if the run finished without releasing it.
     """
-    run = saved.record.run
-    remote_run = snapshot.runs.get(run)
+    run = saved_ref.record.run
+    remote_ref = snapshot.runs.get(run)
     # The run was already imported if its ref is gone, or is marked as recorded and only awaits its deletion.
-    if remote_run is None or run in recorded_runs(snapshot.lease, {run: remote_run.commit}):
-        contents = _late_results(store, saved, snapshot)
+    if remote_ref is None or run in recorded_runs(snapshot.lease, {run: remote_ref.commit}):
+        contents = _late_results(store, saved_ref, snapshot)
     else:
-        contents = _merged_with_remote(saved, remote_run)
+        contents = _merged_with_remote(saved_ref, remote_ref)
     if contents is None:
         return []
 
-    parent = remote_run.commit if remote_run else None
+    parent = remote_ref.commit if remote_ref else None
     files = RunLayout().files(Batch(checkpoints=contents.checkpoints, starting=contents.desired))
     parents = (parent,) if parent else ()
     # With `from_nothing`, the commit contains only these files, and none of its parent's.
     run_spec = replace(committer.run(contents.record, files, parents), from_nothing=True)
-    run_ref = store.refs.run(run)
+    ref_name = store.refs.run(run)
     lease = snapshot.lease
     holds_lease = lease is not None and lease.run == run and lease.state is LeaseState.HELD
     releases_lease = holds_lease and contents.record.state is RunState.FINISHED
     if not releases_lease:
         (run_commit,) = store.access.writer.write([run_spec])
-        return [RefUpdate(run_ref, run_commit, parent)]
+        return [RefUpdate(ref_name, run_commit, parent)]
 
     assert lease is not None
     assert snapshot.lease_commit is not None
     lease_spec = committer.lease(successor(lease, LeaseState.FINISHED), (snapshot.lease_commit,))
     run_commit, lease_commit = store.access.writer.write([run_spec, lease_spec])
-    return [RefUpdate(run_ref, run_commit, parent), RefUpdate(store.refs.lease, lease_commit, snapshot.lease_commit)]
+    return [RefUpdate(ref_name, run_commit, parent), RefUpdate(store.refs.lease, lease_commit, snapshot.lease_commit)]
 
 
-def _late_results(store: StateStore, saved: RunRef, snapshot: StateSnapshot) -> RunRef | None:
+def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot) -> RunRef | None:
     """For a run that was already imported, return a run ref with the saved results that the state needs, or None.
 
     Suppose that the run finished `db`, but could not push the checkpoint. The import saw only the start record, and
     made `db` uncertain, so that result is needed. Other results are dropped, so that an old file cannot bring back a
     unit that was removed since.
     """
-    run = saved.record.run
-    read_commit = saved.record.read_observed
-    saved = with_stored_names({run: saved}, snapshot)[run]
+    run = saved_ref.record.run
+    read_commit = saved_ref.record.read_observed
+    saved_ref = with_stored_names({run: saved_ref}, snapshot)[run]
     # Without the commit that the run read, any recorded result may have changed since.
     changed_units: Collection[str] = snapshot.observed.keys()
     if read_commit:
         changed_units = store.changed_since(snapshot, read_commit)
     checkpoints = {
         unit: checkpoint
-        for unit, checkpoint in saved.checkpoints.items()
-        if _is_result_needed(unit, saved, snapshot, has_changed=unit in changed_units)
+        for unit, checkpoint in saved_ref.checkpoints.items()
+        if _is_result_needed(unit, saved_ref, snapshot, has_changed=unit in changed_units)
     }
     # Importing such a result stores it as "evidence", which `nyl recover` can accept. If all of them are stored
     # already, there is nothing to push.
     evidence = snapshot.evidence[run].checkpoints if run in snapshot.evidence else {}
     if all(unit in evidence for unit in checkpoints):
         return None
-    record = replace(saved.record, state=RunState.FINISHED, executing={})
-    start_records = {unit: document for unit, document in saved.desired.items() if unit in checkpoints}
+    record = replace(saved_ref.record, state=RunState.FINISHED, executing={})
+    start_records = {unit: document for unit, document in saved_ref.desired.items() if unit in checkpoints}
     return RunRef(commit="", record=record, desired=start_records, checkpoints=checkpoints)  # not committed yet
 
 
-def _is_result_needed(unit: str, saved: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
+def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
     """Return whether the state needs a unit's saved result, which the import of its run did not have.
 
     `has_changed` is whether the unit's observed record differs from the record that the saved run read.
     """
-    saved_result = saved.checkpoints[unit].observed
-    start_record = saved.desired.get(unit)
+    saved_result = saved_ref.checkpoints[unit].observed
+    start_record = saved_ref.desired.get(unit)
     desired = snapshot.desired.get(unit)
     if start_record is None or desired is None:
         return False
     # The unit was created again since, so the result describes a former incarnation.
     if start_record.unit.uid != desired.unit.uid:
         return False
-    run = saved.record.run
+    run = saved_ref.record.run
     observed = snapshot.observed.get(unit)
     if not has_changed:
         # The import made the unit uncertain, but its record is back to what the run read. An operator has therefore
@@ -396,20 +400,20 @@ def _has_receipt_of(observed: ObservedUnit, run: str) -> bool:
     return observed.receipt is not None and observed.receipt.run == run
 
 
-def _merged_with_remote(saved: RunRef, remote: RunRef) -> RunRef | None:
+def _merged_with_remote(saved_ref: RunRef, remote_ref: RunRef) -> RunRef | None:
     """Combine a saved run with its run ref, which is not imported yet. Return None if the saved run adds nothing."""
     # A finished run's copy has all results. It only lacks any `nyl lease break` that was noted on the remote ref.
-    if saved.record.state is RunState.FINISHED:
-        return replace(saved, record=replace(saved.record, breaks=remote.record.breaks))
+    if saved_ref.record.state is RunState.FINISHED:
+        return replace(saved_ref, record=replace(saved_ref.record, breaks=remote_ref.record.breaks))
     # The run may have continued after it saved this copy, so add only the results that the remote ref waits for.
     # An executing unit that has a checkpoint there has started a second time, and the copy may have its first result.
     missing = {
         unit: checkpoint
-        for unit, checkpoint in saved.checkpoints.items()
-        if unit in remote.record.executing and unit not in remote.checkpoints
+        for unit, checkpoint in saved_ref.checkpoints.items()
+        if unit in remote_ref.record.executing and unit not in remote_ref.checkpoints
     }
     if not missing:
         return None
-    executing = {unit: key for unit, key in remote.record.executing.items() if unit not in missing}
-    record = replace(remote.record, executing=executing)
-    return replace(remote, record=record, checkpoints={**remote.checkpoints, **missing})
+    executing = {unit: key for unit, key in remote_ref.record.executing.items() if unit not in missing}
+    record = replace(remote_ref.record, executing=executing)
+    return replace(remote_ref, record=record, checkpoints={**remote_ref.checkpoints, **missing})

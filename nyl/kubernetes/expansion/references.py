@@ -29,15 +29,15 @@ from nyl.kubernetes.model.manifests import Manifest
 from nyl.project.files.trees import WholeTree
 from nyl.project.parsing.values import ValidatedResource, resource_schema, schema_errors
 
-_GIT = "git+"
-_LOCAL = ("./", "../", "/")
-_EXACT = re.compile(r"v?(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
-_VERSION = re.compile(r"v?\d+(\.\d+){0,2}(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
+_GIT_PREFIX = "git+"
+_LOCAL_PREFIXES = ("./", "../", "/")
+_FULL_VERSION = re.compile(r"v?(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
+_FULL_OR_SHORT_VERSION = re.compile(r"v?\d+(\.\d+){0,2}(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?")
 _DIGEST = re.compile(r"(?:\A|@)(sha256:[0-9a-f]{64})\Z")
 """The digest at the end of a version: `1.2.3@sha256:…`, or only `sha256:…`."""
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
-_SEGMENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
+_KIND_SEGMENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
+_CHART_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]*")
 _BUNDLE_API = "k8s.nyl/v1"
 _COMPONENT_API = "components.k8s.nyl/v1"
 _OWN_GROUPS = {api.partition("/")[0]: api for api in (_BUNDLE_API, _COMPONENT_API)}
@@ -126,7 +126,7 @@ class ChartReference(Struct, frozen=True):
         return self.origin in (ChartOrigin.GIT, ChartOrigin.OCI, ChartOrigin.REPOSITORY)
 
     def __str__(self) -> str:
-        base = f"{_GIT}{self.base}" if self.origin is ChartOrigin.GIT else self.base
+        base = f"{_GIT_PREFIX}{self.base}" if self.origin is ChartOrigin.GIT else self.base
         return base + (f"#{self.name}" if self.name else "") + (f"@{self.version}" if self.version else "")
 
 
@@ -209,13 +209,13 @@ def chart_reference(
     repository: str | None, name: str | None, version: str | None, location: Location | None = None
 ) -> ChartReference:
     """Parse `spec.chart`. Raises NYL-CHART-REFERENCE, and NYL-CHART-UNPINNED for an inexact remote version."""
-    if repository is None or repository.startswith(_LOCAL) or repository == ".":
+    if repository is None or repository.startswith(_LOCAL_PREFIXES) or repository == ".":
         return _parse_local(repository, name, version, location)
     base = _check_url(repository, location)
     name = name or ""
     version = version or ""
-    if base.startswith(_GIT):
-        return _parse_git(base.removeprefix(_GIT), name, version, location)
+    if base.startswith(_GIT_PREFIX):
+        return _parse_git(base.removeprefix(_GIT_PREFIX), name, version, location)
     if base.startswith("oci://"):
         return _check_pinned(ChartReference(ChartOrigin.OCI, base.rstrip("/"), name, version), location)
     if base.startswith(("https://", "http://")):
@@ -228,8 +228,8 @@ def chart_reference(
 
 def component_reference(kind: str, location: Location | None = None) -> ChartReference:
     """Parse a Component kind, `<apiVersion>/<Kind>` or `<base>[#<name>][@<version>]`. `ChartOrigin` has examples."""
-    if "://" not in kind and not kind.startswith(_GIT):
-        if not all(_SEGMENT.fullmatch(part) for part in kind.split("/")):
+    if "://" not in kind and not kind.startswith(_GIT_PREFIX):
+        if not all(_KIND_SEGMENT.fullmatch(part) for part in kind.split("/")):
             message = (
                 f"the Component kind {kind!r} must have the form `<apiVersion>/<Kind>` or `<base>#<name>@<version>`"
             )
@@ -246,7 +246,7 @@ def component_reference(kind: str, location: Location | None = None) -> ChartRef
 
 def is_exact_version(version: str) -> bool:
     """Check for a full semantic version, such as `1.4.0`, which Helm never treats as a range."""
-    return _EXACT.fullmatch(version) is not None
+    return _FULL_VERSION.fullmatch(version) is not None
 
 
 def is_single_version(version: str) -> bool:
@@ -254,7 +254,7 @@ def is_single_version(version: str) -> bool:
 
     A chart can have the version `1.4`. If the repository has no such chart, Helm treats `1.4` as a range.
     """
-    return _VERSION.fullmatch(version) is not None
+    return _FULL_OR_SHORT_VERSION.fullmatch(version) is not None
 
 
 def _split_version(text: str) -> tuple[str, str]:
@@ -346,16 +346,16 @@ def _parse_local(
     repository: str | None, name: str | None, version: str | None, location: Location | None
 ) -> ChartReference:
     path = f"{repository}/{name}" if repository and name else (repository or name)
-    if path and _CONTROL.search(path):
+    if path and _CONTROL_CHARACTER.search(path):
         raise _malformed(f"the chart path {path!r} contains control characters", "rename the directory", location)
     if not path:
         raise _malformed("`spec.chart` has neither a name nor a repository", "add `name: ./charts/web`", location)
     if version:
         message = f"the local chart {path} cannot specify a version, because it is read from the source commit"
         raise _malformed(message, "remove `version`", location)
-    if path.startswith(_LOCAL) or path == ".":
+    if path.startswith(_LOCAL_PREFIXES) or path == ".":
         return ChartReference(ChartOrigin.LOCAL, path)
-    if not _NAME.fullmatch(path) or ".." in path.split("/"):
+    if not _CHART_NAME.fullmatch(path) or ".." in path.split("/"):
         message = f"the chart name {path!r} must be a plain name or a path that starts with ./ or /"
         raise _malformed(message, "write a name such as `web` or a path such as `./charts/web`", location)
     return ChartReference(ChartOrigin.SEARCHED, path)
@@ -386,7 +386,7 @@ def _parse_git(url: str, name: str, version: str, location: Location | None) -> 
     from nyl.git.refs import check_ref_name, check_url
 
     reference = ChartReference(ChartOrigin.GIT, url, "" if name == "." else name.strip("/"), version)
-    if _CONTROL.search(name) or any(part in ("..", ".git") for part in reference.name.split("/")):
+    if _CONTROL_CHARACTER.search(name) or any(part in ("..", ".git") for part in reference.name.split("/")):
         raise _malformed(
             f"{name!r} is not a valid directory in a Git repository",
             "use a path relative to the repository root",
@@ -408,12 +408,12 @@ def _unpinned(reference: ChartReference, reason: str, fix: str, location: Locati
 
 
 def _check_pinned(reference: ChartReference, location: Location | None) -> ChartReference:
-    if reference.name and not _NAME.fullmatch(reference.name):
+    if reference.name and not _CHART_NAME.fullmatch(reference.name):
         raise _malformed(f"{reference.name!r} is not a valid chart name", "correct `name`", location)
     if not reference.version:
         raise _unpinned(reference, "has no version", "specify an exact version such as `1.2.3`", location)
-    is_digest = reference.origin is ChartOrigin.OCI and reference.version == reference.digest
-    if not (is_digest or is_single_version(reference.tag)):
+    is_only_digest = reference.origin is ChartOrigin.OCI and reference.version == reference.digest
+    if not (is_only_digest or is_single_version(reference.tag)):
         reason = f"has version {reference.version!r}, which is not an exact version"
         raise _unpinned(reference, reason, "specify an exact version such as `1.2.3`", location)
     return reference

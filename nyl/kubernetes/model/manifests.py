@@ -25,7 +25,7 @@ KEEP_LIVE_SECRET = (
     "NAME argocd.argoproj.io/sync-options=Prune=false argocd.argoproj.io/compare-options=IgnoreExtraneous`"
 )
 """Ends every fix that takes a Secret out of a Release, because Argo CD would prune the live one."""
-_NAMESPACED: Mapping[str, str] = {
+_NAMESPACED_KINDS_BY_GROUP: Mapping[str, str] = {
     "": "Binding ConfigMap Endpoints Event LimitRange PersistentVolumeClaim Pod PodTemplate ReplicationController "
     "ResourceQuota Secret Service ServiceAccount",
     "apps": "ControllerRevision DaemonSet Deployment ReplicaSet StatefulSet",
@@ -66,7 +66,7 @@ _NAMESPACED: Mapping[str, str] = {
     "kyverno.io": "Policy",
     "autoscaling.k8s.io": "VerticalPodAutoscaler",
 }
-_CLUSTER: Mapping[str, str] = {
+_CLUSTER_KINDS_BY_GROUP: Mapping[str, str] = {
     "": "ComponentStatus Namespace Node PersistentVolume",
     "admissionregistration.k8s.io": "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding "
     "MutatingWebhookConfiguration ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding "
@@ -210,9 +210,13 @@ def _ordered(value: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _table() -> dict[KindName, KindScope]:
-    namespaced = {(group, kind): KindScope.NAMESPACED for group, kinds in _NAMESPACED.items() for kind in kinds.split()}
+    namespaced = {
+        (group, kind): KindScope.NAMESPACED
+        for group, kinds in _NAMESPACED_KINDS_BY_GROUP.items()
+        for kind in kinds.split()
+    }
     return namespaced | {
-        (group, kind): KindScope.CLUSTER for group, kinds in _CLUSTER.items() for kind in kinds.split()
+        (group, kind): KindScope.CLUSTER for group, kinds in _CLUSTER_KINDS_BY_GROUP.items() for kind in kinds.split()
     }
 
 

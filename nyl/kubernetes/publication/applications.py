@@ -141,12 +141,12 @@ class TreeFiles(Struct, frozen=True, dict=True):
     @cached_property
     def objects(self) -> Mapping[ObjectKey, "TreeObject"]:
         """The objects of the Applications except the catalog."""
-        paths = {
+        name_and_namespace = {
             TreeObject(child, path): (name, child.destination_namespace)
             for child in self.children
             for name, path in self.contents[child].items()
         }
-        return {key: found for found, key in object_keys(paths).items()}
+        return {key: found for found, key in object_keys(name_and_namespace).items()}
 
     @cached_property
     def projects(self) -> Mapping[str, Manifest]:

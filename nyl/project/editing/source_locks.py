@@ -79,13 +79,15 @@ def find_locks(project: Project, pinned_fields: _PinnedFields) -> list[SourceLoc
 
 def filter_locks(locks: Iterable[SourceLock], names: Collection[str]) -> list[SourceLock]:
     """Filter locks by owner, with or without its kind, if names are given. Raises NYL-SOURCE-MISSING."""
-    pins = list(locks)
-    known = {name for lock in pins for name in _owner_names(lock)}
+    all_locks = list(locks)
+    known = {name for lock in all_locks for name in _owner_names(lock)}
     for name in names:
         if name not in known:
             message = f"No resource named {name} pins a commit."
-            raise NylError(Code.SOURCE_MISSING, message, suggest(name, {lock.owner for lock in pins}, "pinned commit"))
-    return [lock for lock in pins if not names or not _owner_names(lock).isdisjoint(names)]
+            raise NylError(
+                Code.SOURCE_MISSING, message, suggest(name, {lock.owner for lock in all_locks}, "pinned commit")
+            )
+    return [lock for lock in all_locks if not names or not _owner_names(lock).isdisjoint(names)]
 
 
 def _owner_names(lock: SourceLock) -> set[str]:

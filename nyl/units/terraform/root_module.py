@@ -141,8 +141,8 @@ class RootModule:
                 value = self._scope.attribute(backend, name)
                 if is_known(value):
                     settings[name] = value
-        files = map(self._project.locate, self._spec.get("backendFiles", ()))
-        from_files = read_backend_files(self._project.tree, files) or {}
+        backend_files = map(self._project.locate, self._spec.get("backendFiles", ()))
+        from_files = read_backend_files(self._project.tree, backend_files) or {}
         return {**settings, **from_files, **self._spec.get("backend", {})}
 
     @property
@@ -286,7 +286,7 @@ class WrappedModule(RootModule):
         local_paths = (source[len(f"{CLONE}/") :] for source in self.config.sources if _is_in_repository(source))
         module_directory = tree.resolve(next(local_paths, directory)).path or directory
         # Terragrunt copies the unit's files, such as `terraform.tfvars`, into the module.
-        self._copied_variables = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
+        self._unit_var_files = RootVariables({}, [(tree, path) for path in automatic_var_files(tree, directory)])
         super().__init__(tree, module_directory, program, spec, folder, project_tree)
 
     @property
@@ -303,12 +303,12 @@ class WrappedModule(RootModule):
             value = either(_terragrunt_input(inputs, name, value) for inputs in options(get("inputs") or {}))
         if self._may_set_any_variable:
             value = either([value, ANY])
-        value = self._copied_variables.value(name, value)
+        value = self._unit_var_files.value(name, value)
         return super()._value(name, value)  # the module's own variable files, and the spec
 
     def is_assigned(self, name: str) -> bool:
         """Also count a variable file next to `terragrunt.hcl`, but not `inputs`, which `TF_VAR_x` can override."""
-        return super().is_assigned(name) or UNKNOWN not in options(self._copied_variables.value(name, UNKNOWN))
+        return super().is_assigned(name) or UNKNOWN not in options(self._unit_var_files.value(name, UNKNOWN))
 
     @cached_property
     def _may_set_any_variable(self) -> bool:

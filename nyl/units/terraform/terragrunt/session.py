@@ -113,20 +113,20 @@ class TerragruntSession:
 
     def run(self, arguments: Sequence[str], variables: Mapping[str, str], run: _Run) -> ToolResult:
         """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed."""
-        command, *rest = arguments
-        if command == "plan":
-            self._is_destroying = "-destroy" in rest
-        elif command == "apply":
+        tool_command, *options = arguments
+        if tool_command == "plan":
+            self._is_destroying = "-destroy" in options
+        elif tool_command == "apply":
             # Terragrunt does not override these variables, so an input such as `timestamp()` still matches the plan.
             planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
             variables = {**variables, **planned_inputs}
         # In a teardown, Terragrunt runs the hooks and checks of `destroy`, while the tool applies the saved plan.
-        terragrunt_command = "destroy" if command == "apply" and self._is_destroying else command
+        terragrunt_command = "destroy" if tool_command == "apply" and self._is_destroying else tool_command
         previous_workspace = self._workspace
-        relay_settings = {"saved_plan": self._saved_plan_settings()} if command == "apply" else {}
-        invocation = self._invocation([terragrunt_command, *rest], variables, command, **relay_settings)
+        relay_settings = {"saved_plan": self._saved_plan_settings()} if tool_command == "apply" else {}
+        invocation = self._invocation([terragrunt_command, *options], variables, tool_command, **relay_settings)
         result, call = self._run_recorded(run, invocation)
-        if command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
+        if tool_command == "init" and call is None and result.exit_code == 1 and self._dependency_outputs():
             # Terragrunt read a dependency, and failed before `init`. Mocks are often allowed only for `plan`, so
             # request `plan`: Terragrunt runs `init` automatically, and the relay skips the plan itself.
             result, call = self._run_recorded(run, self._invocation(["plan"], variables, tool_command=None))
@@ -142,9 +142,9 @@ class TerragruntSession:
                 f"`apply` would not use the same variables as the plan, because of {', '.join(call['unplanned'])}; "
                 "add `plan` to the `commands` of the hook or `extra_arguments`, or move the values to `inputs`"
             )
-        if command == "plan" and self._workspace != previous_workspace:
+        if tool_command == "plan" and self._workspace != previous_workspace:
             raise _before_any_effect(f"`init` and `plan` use different workspaces; {SAME_WORKSPACE}")
-        return self._tool_result(command, rest, result, call)
+        return self._tool_result(tool_command, options, result, call)
 
     def _tool_result(self, command: str, options: Sequence[str], result: ToolResult, call: _Call | None) -> ToolResult:
         """Put the tool's exit code into Terragrunt's `result`. After a plan, also set `var_options`."""
@@ -190,8 +190,8 @@ class TerragruntSession:
         if not self._terragrunt_failed:
             return None
         lines = result.last_lines
-        starts = (index for index, line in enumerate(lines) if line.startswith(("Error: ", 'Hook "')))
-        start = next(starts, len(lines) - 1)
+        error_starts = (index for index, line in enumerate(lines) if line.startswith(("Error: ", 'Hook "')))
+        start = next(error_starts, len(lines) - 1)
         cause = dependency_error(result.last_output.replace(f"{self._root}/", ""))
         detail = "\n".join(cause or lines[start:])
         summary = detail.partition("\n")[0].removeprefix("Error: ").removeprefix("* ").rstrip(":")
@@ -248,27 +248,27 @@ class TerragruntSession:
         `apply` for `destroy`. If `tool_command` is None, the relay only records the call.
         """
         environment = {**self._context.variables, **variables}
-        settings = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
+        paths = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
         # The relay recognizes nyl's call by its first word. `init` needs its first option too, because Terragrunt may
         # also run a plain `init` for a dependency.
         expected = arguments[: 2 if tool_command == "init" else 1]
-        added = {
-            relay.SETTINGS: json.dumps({**settings, **relay_settings, "expected": expected, "command": tool_command}),
+        relay_variables = {
+            relay.SETTINGS: json.dumps({**paths, **relay_settings, "expected": expected, "command": tool_command}),
             "PATH": f"{environment.get('PATH', os.defpath)}{os.pathsep}{self._records / 'bin'}",
             "TG_LOG_LEVEL": environment.get("TG_LOG_LEVEL", "error"),
         }
-        options = [] if tool_command in (None, "init") else ["--no-auto-init"]
+        init_options = [] if tool_command in (None, "init") else ["--no-auto-init"]
         argv = [
             str(self._relay),
             relay.LAUNCH,
             str(self._terragrunt),
             "run",
             *self._options,
-            *options,
+            *init_options,
             "--",
             *arguments,
         ]
-        return NativeCommand(argv, {**variables, **_SETTINGS, **added}, self._directory)
+        return NativeCommand(argv, {**variables, **_SETTINGS, **relay_variables}, self._directory)
 
     def _run_recorded(self, start: _Run, invocation: NativeCommand) -> tuple[ToolResult, _Call | None]:
         """Run Terragrunt, and return its result and the relay's record. That is None if it never called the tool."""
@@ -285,10 +285,10 @@ class TerragruntSession:
     def _dependency_outputs(self) -> dict[str, Mapping[str, Any]]:
         found = {}
         for file in self._records.glob(f"{relay.OUTPUTS}*"):
-            unit, _, text = file.read_bytes().partition(b"\0")
+            directory, _, text = file.read_bytes().partition(b"\0")
             with suppress(ValueError):  # like Terragrunt, skip warnings around the JSON
                 outputs = json.JSONDecoder().raw_decode(text[text.index(b"{") :].decode())[0]
-                found[os.path.relpath(os.fsdecode(unit), self._root)] = outputs
+                found[os.path.relpath(os.fsdecode(directory), self._root)] = outputs
         return found
 
     def tidy(self, result: ToolResult) -> ToolResult:
