@@ -133,12 +133,14 @@ class Rotations:
 
         `resolutions` has each unit's status, and `ledger` is the state with this run's results on top.
         """
-        readers = [name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied]
-        old = self._old_secrets_of(readers, ledger.observed_of)
+        units_with_secrets = [
+            name for name in self._prepared.order if name in self._keys_by_unit and name not in reapplied
+        ]
+        old_secrets = self._old_secrets_of(units_with_secrets, ledger.observed_of)
         # `secrets.redeploy` updates some of these units. The others may need --reapply.
-        redeployed = [each for each in old if self._redeploys and self._can_redeploy(each)]
+        redeployed = [each for each in old_secrets if self._redeploys and self._can_redeploy(each)]
         redeployed_units = {each.unit for each in redeployed}
-        not_redeployed = [each for each in old if each.unit not in redeployed_units]
+        not_redeployed = [each for each in old_secrets if each.unit not in redeployed_units]
 
         stays_at_kept_commit = self._stays_at_kept_commit(is_status=is_status)
         needs_reapply = _needs_reapply_at_kept_commit if stays_at_kept_commit else _needs_reapply
@@ -163,12 +165,12 @@ class Rotations:
         return is_status or self._commit_under_review is not None
 
     def _reapply_warnings(self, secrets: list[OldSecret], failures: Mapping[str, Condition]) -> list[Diagnostic]:
-        reported = [each for each in secrets if self._needs_warning(each, failures)]
-        if not reported:
+        to_report = [each for each in secrets if self._needs_warning(each, failures)]
+        if not to_report:
             return []
-        related = self._related_failures({each.key for each in reported}, failures)
-        rotation = self._pending_rotation(reported)
-        return [rotation.reapply_warning(related, can_redeploy=any(map(self._can_redeploy, reported)))]
+        related = self._related_failures({each.key for each in to_report}, failures)
+        rotation = self._pending_rotation(to_report)
+        return [rotation.reapply_warning(related, can_redeploy=any(map(self._can_redeploy, to_report)))]
 
     def _with_source_options(self, warnings: list[Diagnostic], *, stays_at_kept_commit: bool) -> tuple[Diagnostic, ...]:
         """Add options such as `--source HOTFIX` to the fixes, so that they deploy the secret but no other commit."""

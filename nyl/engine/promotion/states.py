@@ -162,13 +162,13 @@ class SettledStates:
 
     def _observed_revision(self, desired: Revision) -> Revision | None:
         """Return the first observed commit that a desired commit's run wrote, or else the one that it read."""
-        written = None
+        oldest_written = None
         for revision in self.observed:
             if revision.commit == desired.trailers.get(READ_OBSERVED):
-                return written or revision
+                return oldest_written or revision
             if revision.trailers.get(RUN_ID) == desired.trailers[RUN_ID]:
-                written = revision
-        return written
+                oldest_written = revision
+        return oldest_written
 
 
 def scope_label(scope: str) -> str:
@@ -292,11 +292,11 @@ class SettledState:
             if is_after_end:
                 break
             if revision.trailers.get(OPERATION) == "verify":
-                found = self._drifted_since(revision)
+                drifted_since = self._drifted_since(revision)
                 is_open = bool(drifts) and drifts[-1].cleared is None
-                if found and not is_open:
-                    drifts.append(Drift(found, cleared=None))
-                elif is_open and not found:
+                if drifted_since and not is_open:
+                    drifts.append(Drift(drifted_since, cleared=None))
+                elif is_open and not drifted_since:
                     drifts[-1] = Drift(drifts[-1].found, cleared=revision.at)
         return tuple(drifts)
 

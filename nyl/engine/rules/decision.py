@@ -398,7 +398,7 @@ def permit(candidate: Candidate, rules: RunRules) -> Decision:
         return decision
     # An inspection changes nothing, so only the execution that may follow it needs the approval.
     if decision.inspecting:
-        needs_approval = candidate.policy is not None or _need_of_approval(candidate, rules, decision) is not None
+        needs_approval = candidate.policy is not None or _approval_requirement(candidate, rules, decision) is not None
         return replace(decision, unsafe=needs_approval)
     return _permit_ready(candidate, rules)
 
@@ -471,7 +471,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     decision = replace(decision, limit=candidate.review.limit)
     stop = candidate.review.stop
     if stop is None:
-        stop = missing_approval(subject, approval, need=_need_of_approval(candidate, rules, decision))
+        stop = missing_approval(subject, approval, need=_approval_requirement(candidate, rules, decision))
     if stop is not None:
         return _stopped(candidate, decision, stop)
     if approval_covers(subject, approval):
@@ -483,7 +483,7 @@ def _apply_approval(candidate: Candidate, rules: RunRules, decision: Decision) -
     return decision
 
 
-def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
+def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decision) -> Stop | None:
     """Return why the unit requires approval, if it does."""
     # The execution could undo an operator's `nyl exec`. The approval must include the change digest.
     if candidate.repair is not None:
@@ -496,8 +496,8 @@ def _need_of_approval(candidate: Candidate, rules: RunRules, decision: Decision)
     if rules.local and not candidate.current:
         return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
     # The unit has not changed, and is unsafe to repeat. Running it could repeat a one-time script.
-    retries_drift_repair = decision.drifted and not decision.recovering
-    if candidate.current or retries_drift_repair:
+    runs_only_for_drift = decision.drifted and not decision.recovering
+    if candidate.current or runs_only_for_drift:
         return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
     return None
 

@@ -458,8 +458,8 @@ def _with_attempts_since_stored_receipt(
     Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
     counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
     """
-    follows_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
-    return start_record(document, desired, observed) if follows_other_receipt else document
+    counts_from_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
+    return start_record(document, desired, observed) if counts_from_other_receipt else document
 
 
 def _is_unpermitted_deletion(document: DesiredUnit | None) -> bool:

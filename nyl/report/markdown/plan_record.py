@@ -222,25 +222,25 @@ def _shown_environment(section: EnvironmentReport, displayed: Mapping[str, Shown
     `row.on_base` means that all of a unit's work is pending. If only a part is, `row.pending` has those destructions.
     """
     rows = [row for row in section.units if row.unit in displayed]
-    own = [row for row in rows if not (row.on_base or row.is_uncompared)]
-    units = {row.unit: displayed[row.unit] for row in own}
+    with_own_changes = [row for row in rows if not (row.on_base or row.is_uncompared)]
+    units = {row.unit: displayed[row.unit] for row in with_own_changes}
     pending_destructions = {}
-    for row in own:
+    for row in with_own_changes:
         if row.pending is None:
             continue
         shown = displayed[row.unit]
         planned_on_base = set(row.pending.resources)
         caused = tuple(change for change in shown.resources if change not in planned_on_base)
-        inherited = tuple(change for change in shown.resources if change in planned_on_base)
+        pending = tuple(change for change in shown.resources if change in planned_on_base)
         units[row.unit] = replace(shown, resources=caused)
-        pending_destructions[row.unit] = replace(row.pending, resources=inherited)
-    on_base = tuple(row.unit for row in rows if row.on_base)
+        pending_destructions[row.unit] = replace(row.pending, resources=pending)
+    entirely_pending = tuple(row.unit for row in rows if row.on_base)
     uncompared = tuple(row.unit for row in rows if row.is_uncompared)
     return ShownEnvironment(
         section.project,
         units=units,
-        replacements={row.unit: Replacements.of(row) for row in own},
-        pending=on_base,
+        replacements={row.unit: Replacements.of(row) for row in with_own_changes},
+        pending=entirely_pending,
         uncompared=uncompared,
         pending_destructions=pending_destructions,
     )

@@ -141,8 +141,8 @@ def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | 
     """Set the pattern. `from_path` has the environment in the module's path, if there is one."""
     if from_path is None:
         return replace(deployment, pattern=deployment.directory)
-    other = from_path.conflict or deployment.environment or from_path.environment
-    problem = _conflict_question(from_path.environment, other)
+    second_environment = from_path.conflict or deployment.environment or from_path.environment
+    problem = _conflict_question(from_path.environment, second_environment)
     evidence = deployment.evidence if deployment.project else "directory names"
     return _with_problem(replace(deployment, pattern=from_path.pattern, evidence=evidence), problem)
 
@@ -168,16 +168,20 @@ def _atlantis_deployments(
     """Give each of a module's Atlantis projects its most reliable environment, and add questions about doubts."""
     passed = {path for project in projects for path in (*project.var_files, *project.backend_files)}
     not_passed = [file for file in files if file.module == root.directory and file.path not in passed]
-    unused = [file.path for file in not_passed if file.path.endswith(VARIABLE_SUFFIXES) or is_backend_file(root, file)]
+    unused_files = [
+        file.path for file in not_passed if file.path.endswith(VARIABLE_SUFFIXES) or is_backend_file(root, file)
+    ]
     deployments = []
     for listed in projects:
-        names = list(_project_environments(listed, from_path, is_only_project=len(projects) == 1))
-        deployment = replace(listed, environment=next(iter(names), None), evidence="atlantis.yaml")
-        conflicts = (_conflict_question(names[0], name) for name in names if stages(name) and stages(names[0]))
+        suggested = list(_project_environments(listed, from_path, is_only_project=len(projects) == 1))
+        deployment = replace(listed, environment=next(iter(suggested), None), evidence="atlantis.yaml")
+        conflicts = (
+            _conflict_question(suggested[0], name) for name in suggested if stages(name) and stages(suggested[0])
+        )
         deployment = _with_problem(deployment, next(filter(None, conflicts), None))
         may_use_server_workflow = listed.project and not (listed.project.has_workflow or listed.var_files)
-        if unused and may_use_server_workflow:
-            text = f"Does the Atlantis server's default workflow pass {' or '.join(unused)}?"
+        if unused_files and may_use_server_workflow:
+            text = f"Does the Atlantis server's default workflow pass {' or '.join(unused_files)}?"
             fix = "list those files in spec.varFiles or spec.backendFiles"
             deployment = _with_problem(deployment, question(text, fix))
         deployments.append(deployment)
