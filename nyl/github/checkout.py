@@ -7,6 +7,8 @@ commit of the base branch and the pull request's head. Either parent can be outd
   earlier head, and a fork's commit in a run that has the repository's secrets.
 * `check_base` compares HEAD with the base branch's current tip. If HEAD lacks changes that the base branch has, a plan
   would show them as reverted.
+
+The parameter `head` is the checked-out commit, HEAD. The pull request's head is `request.head_sha`.
 """
 
 import re
@@ -29,8 +31,8 @@ def check_checkout(context: ActionsContext, head: CommitFacts) -> None:
     """Check that HEAD is safe to run for the event's pull request.
 
     Raises NYL-CHECKOUT-UNTRUSTED if a `pull_request_target` run for a fork has checked out anything but the base. For
-    other events, raises NYL-CHECKOUT-STALE if HEAD is an outdated test merge. There, a HEAD that is unrelated to the
-    pull request, such as its base or a commit of another repository, passes.
+    other events, raises NYL-CHECKOUT-STALE if HEAD is an outdated test merge. Those events may also check out
+    something else, such as the pull request's base or a commit of another repository.
     """
     request = context.pull_request
     if request is None or request.head_sha is None:

@@ -114,7 +114,10 @@ def _has_any_value(values: Mapping[str, str], text: str) -> bool:
 
 
 def _has_clear_value(entries: Mapping[str, str], unencrypted_suffix: str | None) -> bool:
-    """Apply the default rule of SOPS. A file without the suffix has another rule, such as `encrypted_regex`."""
+    """Return whether a value is unencrypted although its key lacks the suffix that exempts it, such as `_unencrypted`.
+
+    If the metadata has no suffix, the file uses another rule, such as `encrypted_regex`, which is not checked.
+    """
     if not unencrypted_suffix:
         return False
     return any(value and SOPS_MARKER not in value and unencrypted_suffix not in key for key, value in entries.items())

@@ -9,17 +9,16 @@ With `secrets.redeploy` in nyl.toml, `db` and `web` then run again. If `db` cann
 is an *obstacle*. `web` does not run either, because it would receive a password that `db` never sets. A warning lists
 the units that keep an old value, with the --reapply command that updates them.
 
-Three special cases affect the comparison or the warning:
-
-* *Kept commit*: `prod` was rolled back, or is promoted and has a hotfix from --source. The --reapply command then names
-  the deployed commit, because it must deploy the secret and no other change.
-* *Commit under review*: The plan of a pull request compares the receipts with the file of that pull request.
-* *Assumed version*: The receipts of earlier nyl releases have no versions. Those of the file in the unit's source
-  commit are used instead.
-
 A run uses `check_file` to reject an outdated file, `redeployed_keys` to decide on a unit, `with_versions` to complete a
 receipt, and `warnings` for its report. `nyl plan` and `nyl status` use `plan_warnings`. None of these methods depends
 on an earlier call to another.
+
+The file is normally that of the checkout. The plan of a pull request reads it from the *commit under review* instead.
+
+If `prod` was rolled back, or is promoted and has a hotfix from --source, it stays at a *kept commit*. The --reapply
+command then specifies that commit, so that it deploys the secret and no other change.
+
+The receipts of earlier nyl releases have no versions. nyl then *assumes* those of the file in the unit's source commit.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -142,6 +141,7 @@ class Rotations:
         redeployed_units = {each.unit for each in redeployed}
         not_redeployed = [each for each in old_secrets if each.unit not in redeployed_units]
 
+        # Of the others, advise it only for those that will not run anyway, and for which it would run no older code.
         stays_at_kept_commit = self._stays_at_kept_commit(is_status=is_status)
         needs_reapply = _needs_reapply_at_kept_commit if stays_at_kept_commit else _needs_reapply
         units = self._prepared.units
@@ -233,7 +233,7 @@ class Rotations:
 
     @cached_property
     def _keys_not_redeployed(self) -> set[str]:
-        """The keys whose rotation runs no unit, because of an obstacle or an unmerged value.
+        """The keys whose rotation runs no unit, because of an obstacle or `_unmerged_keys`.
 
         They are decided once, so that a run does not change its mind after some units have received the new value.
         """
@@ -264,7 +264,8 @@ class Rotations:
         Most units are listed until they have run again. A unit that may never run again is listed only until
         `_was_reported` is true, unless its old secret affects other units.
         """
-        # The branch under review predates a rotation. Its value is the older one, and merging it does not undo that.
+        # The pull request branched off before a rotation, so its file has the older value. Merging it keeps the newer
+        # value, so there is nothing to warn about.
         if self._commit_under_review and secret.key in self._file.replaced_keys(self._prepared.source):
             return False
         unit = self._prepared.units[secret.unit]

@@ -10,8 +10,9 @@ record. Each commit that adds or changes the field starts a version, which the c
     observed    o1: receipts of A        o2: `qa` passes      o3: receipts of B
 
 `SettledStates` lists d2 and d1. The `SettledState` of d1 lasts through o1 and o2, so it has the pass. It *ends* at o3,
-where a receipt changes. Below, a "state" is always such a version, and `snapshot` has nyl's state at the refs' tips.
-An attestation's "scope" is its unit's name, or `ENVIRONMENT_SCOPE`.
+where a receipt changes. Both refs are read from the tip backwards, so o3 has the `position` 0, and o1 has 2.
+
+`snapshot` has nyl's state at the refs' tips. An attestation's *scope* is its unit's name, or `ENVIRONMENT_SCOPE`.
 """
 
 from collections.abc import Iterator, Mapping
@@ -78,7 +79,7 @@ class AnnouncedFailure(NamedTuple):
 
 
 class SettledStates:
-    """An environment's settled states as of `snapshot`, newest first.
+    """An environment's versions as of `snapshot`, newest first.
 
     Iteration deepens a shallow clone as needed, and can raise NYL-SOURCE-MISSING and NYL-REMOTE-UNAVAILABLE.
     """
@@ -96,13 +97,13 @@ class SettledStates:
 
     @cached_property
     def current(self) -> "SettledState | None":
-        """The state that the environment is in now, if it is settled."""
+        """The version that the environment has now, if it is settled."""
         settled = self.snapshot.settled
         newest = next(iter(self), None) if settled else None
         return newest if newest and newest.settled == settled else None
 
     def named(self, desired_commit: str) -> "SettledState | None":
-        """Return the state of a full or abbreviated desired commit, at any age."""
+        """Return the version of a full or abbreviated desired commit, at any age."""
         revision = next((revision for revision in self.desired if revision.commit.startswith(desired_commit)), None)
         return self._state(revision) if revision else None
 
@@ -142,13 +143,13 @@ class SettledStates:
         return self._states[revision.commit]
 
     def _read_state(self, revision: Revision) -> "SettledState | None":
-        """Return the state that a desired commit starts, if any."""
+        """Return the version that a desired commit starts, if any."""
         record = self._record_if_settled(revision)
-        # An older nyl version may have changed the source commit without clearing `settled`.
+        # An older nyl release may have changed the source commit without clearing `settled`.
         if record is None or record.settled is None or record.settled.source_commit != record.source_commit:
             return None
         previous = self._record_if_settled(self.desired.parent(revision))
-        # A commit that only keeps `settled`, such as that of a hold, adds no state.
+        # A commit that only keeps `settled`, such as that of a hold, adds no version.
         if RUN_ID not in revision.trailers or (previous and previous.settled == record.settled):
             return None
         observed = self._observed_revision(revision)
@@ -163,7 +164,7 @@ class SettledStates:
     def _observed_revision(self, desired: Revision) -> Revision | None:
         """Return the first observed commit that a desired commit's run wrote, or else the one that it read."""
         oldest_written = None
-        for revision in self.observed:
+        for revision in self.observed:  # from the tip back to the commit that the run read
             if revision.commit == desired.trailers.get(READ_OBSERVED):
                 return oldest_written or revision
             if revision.trailers.get(RUN_ID) == desired.trailers[RUN_ID]:
@@ -194,8 +195,8 @@ def unsettled_reason(states: SettledStates) -> str:
     units = enumerated(f"{unit} ({problem})" for unit, problem in problems.items() if problem)
     if units:
         return f"These units of {snapshot.environment} are not current: {units}."
-    # Only an environment that has attestations or is the source of a PromotionPath records `settled`. "The path" is
-    # the PromotionPath that the caller promotes along.
+    # No unit has a problem, but `settled` is missing. A reconcile records it only if its commit declares attestations,
+    # or a PromotionPath from this environment. The message calls that PromotionPath "the path".
     return f"Environment {snapshot.environment} needs a complete reconcile of a commit that declares the path."
 
 
@@ -215,7 +216,7 @@ class SettledState:
 
     @property
     def desired_commit(self) -> str:
-        """The commit that added or changed `settled`. It identifies the state."""
+        """The commit that added or changed `settled`. It identifies the version."""
         return self._desired.commit
 
     @property
@@ -230,7 +231,7 @@ class SettledState:
 
     @property
     def position(self) -> int:
-        """The distance from the desired ref's tip. An older state has a higher position."""
+        """The distance from the desired ref's tip. An older version has a higher position."""
         return self._desired.position
 
     @property
@@ -245,7 +246,7 @@ class SettledState:
 
     @cached_property
     def _lifetime(self) -> list[Revision]:
-        """The observed commits from the state's own to the last one before `_is_ended_by`, oldest first."""
+        """The observed commits from the version's own to the last one before `_is_ended_by`, oldest first."""
         lifetime = [self._observed]
         for parent, revision in pairwise(self._states.observed.since(self._observed)):
             if self._is_ended_by(parent, revision):
@@ -254,7 +255,7 @@ class SettledState:
         return lifetime
 
     def _is_ended_by(self, parent: Revision, revision: Revision) -> bool:
-        """Return whether an observed commit changes a receipt of this state, or adds a condition to any unit."""
+        """Return whether an observed commit changes a receipt of this version, or adds a condition to any unit."""
         reader = self._states.reader
 
         def changes_receipt(unit: str) -> bool:
@@ -276,6 +277,7 @@ class SettledState:
         It is never before the environment settled. If a dead run caused the change, it is the start of that run.
         """
         ends = [drift.found for drift in self.drifts if drift.cleared is None]
+        # The observed commit that follows `_lifetime`, if there is one, has ended the version.
         _last_revision, *later_revisions = self._states.observed.since(self._lifetime[-1])
         if later_revisions:
             ending = later_revisions[0]
@@ -301,9 +303,10 @@ class SettledState:
         return tuple(drifts)
 
     def _first_with_same_receipts(self) -> Revision:
-        """Return the observed commit at `settled.since`, which stays the same as long as the receipts do.
+        """Return the observed commit at `settled.since`, the time when the environment settled with these receipts.
 
-        Earlier states with the same receipts count towards the soak time, and so does their drift.
+        Suppose that commit B changes no unit. Its version then has the receipts and the `since` of A's. The time since
+        A counts towards the soak time of B, and so does any drift in that time.
         """
         first = self._observed
         since = self.settled.since.epoch_seconds
@@ -312,7 +315,7 @@ class SettledState:
         return first
 
     def _drifted_since(self, revision: Revision) -> Instant | None:
-        """Return the time of the oldest drift that an observed commit has for any of the state's units."""
+        """Return the time of the oldest drift that an observed commit has for any of the version's units."""
         read = self._states.reader.read
         kind = ObservationType.DRIFT.value
         found = (
@@ -322,7 +325,7 @@ class SettledState:
         return min((each.at for each in found if each and each.status == DRIFTED), default=None)
 
     def soaked_until(self, now: Instant) -> Instant:
-        """Return the time up to which the state is known to have run unchanged: its end, or else `now`.
+        """Return the time up to which the version is known to have run unchanged: its end, or else `now`.
 
         A run whose results are not in nyl's state yet may have changed a unit, so its start counts if that is earlier.
         The exception is a dead run that left nothing to import.
@@ -362,7 +365,7 @@ class SettledState:
 
     @cached_property
     def unit_attestations(self) -> Mapping[str, Attestations]:
-        """Each unit's last attestation document before the state's end, unless it tested another receipt."""
+        """Each unit's last attestation document before the version's end, unless it tested another receipt."""
         reader = self._states.reader
         by_role = reader.files(self._lifetime[-1], self.record.ownership)
         files = by_role[FileRole.ATTESTATIONS]
@@ -373,14 +376,14 @@ class SettledState:
 
     @cached_property
     def results(self) -> Mapping[str, Mapping[str, Attestation]]:
-        """The last results before the state's end, by scope like `declared`. They can include undeclared names."""
+        """The last results before the version's end, by scope like `declared`. They can include undeclared names."""
         results = {unit: document.results for unit, document in self.unit_attestations.items()}
         results[ENVIRONMENT_SCOPE] = self._environment_results()
         return {scope: by_name for scope, by_name in results.items() if by_name}
 
     def _environment_results(self) -> dict[str, Attestation]:
-        # Adding a unit starts a newer state without ending this one, and the newer state's results can replace the
-        # file. So read the file at every commit, and keep the results for this state's receipts.
+        # Adding a unit starts a newer version without ending this one, and that version's results can replace the
+        # file. So read the file at every commit, and keep the results for this version's receipts.
         results: dict[str, Attestation] = {}
         for revision in self._lifetime:
             stored = self._states.reader.read(

@@ -87,7 +87,12 @@ class DecisionStatus(Enum):
 
 
 class Decision(Struct, frozen=True):
-    """A unit's status and the reason for it."""
+    """A unit's status and the reason for it.
+
+    `decide` sets `recovering` and `inspecting` for an uncertain unit. `permit` adds the other flags. For example,
+    --reapply makes a current unit `READY`, with `forced` and `restores`. If the unit needs an approval, it is
+    `AWAITING_APPROVAL` instead, and also has a `stop`.
+    """
 
     status: DecisionStatus
     reason: str = ""
@@ -107,7 +112,11 @@ class Decision(Struct, frozen=True):
     restores: bool = False
     """Whether the driver is asked to revert manual changes too, because of drift or --reapply."""
     unsafe: bool = False
-    """For a current or `inspecting` unit, whether running it again may require an approval, for any reason."""
+    """Whether a later execution may need an approval, such as a repeated test or the retry after an inspection.
+
+    It is set only for a current or `inspecting` unit. Unlike `Candidate.safe`, it also considers `spec.approval` and
+    `nyl exec`.
+    """
     approval: Consent | None = None
     """The --approve option that covers this execution, if any."""
     limit: Permission | None = None
@@ -495,7 +504,8 @@ def _approval_requirement(candidate: Candidate, rules: RunRules, decision: Decis
     # Other clones cannot see a --local run, so CI could repeat the execution.
     if rules.local and not candidate.current:
         return approval_stop(Cause.LOCAL_RUN, "it requires --approve in a --local run")
-    # The unit has not changed, and is unsafe to repeat. Running it could repeat a one-time script.
+    # The unit is unsafe to repeat. If its inputs are unchanged, as with --reapply or drift, running it could repeat a
+    # one-time script. `recovering` exempts an interrupted drift repair that `decide` has found safe to retry.
     runs_only_for_drift = decision.drifted and not decision.recovering
     if candidate.current or runs_only_for_drift:
         return approval_stop(Cause.UNSAFE_RERUN, "it is not safe to run again without an approval")
@@ -536,8 +546,8 @@ def forward_only_commit(
     receipt = observed.receipt if observed else None
     if recorded is None or receipt is None:
         return None
-    # Suppose that commit A succeeded, B never ran, and C failed. `source_commit` is then C, which would make a rollback
-    # skip B. The receipt's commit A is in `previous_commit`, which only forward-only units have.
+    # Suppose that the unit succeeded at commit A, never ran at B, and failed at C. `source_commit` is then C, but a
+    # rollback to B must still run the unit. So return A, which a forward-only unit keeps in `previous_commit`.
     if recorded.previous_commit and receipt.execution_key != recorded.execution_key:
         return recorded.previous_commit
     # The recorded declaration counts too, because a rollback may go to a commit from before the field was added.

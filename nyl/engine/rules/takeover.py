@@ -118,11 +118,17 @@ class ImportDecision(Struct, frozen=True):
     reason: str = ""
     """Why the import makes the unit uncertain. It is empty otherwise, even if the run itself recorded `uncertain`."""
     superseded: bool = False
-    """Whether the unit's inputs have changed since the result was recorded."""
+    """Whether the unit's inputs have changed since the result was recorded.
+
+    An entry is *outdated* for a different reason: the state has a newer change to the unit.
+    """
 
 
 _LEAVES_UNCERTAINTY = frozenset({ImportOutcome.LATE, ImportOutcome.UNCERTAIN, ImportOutcome.DROPPED})
-"""Outcomes that leave an uncertain unit uncertain, so that a late result of an earlier run needs a warning."""
+"""If the newest entry has one of these outcomes, an uncertain unit stays uncertain.
+
+A late result of an earlier run may then still help the operator, so `settle` warns about it.
+"""
 
 
 class ImportedDocuments(Struct, frozen=True):
@@ -186,6 +192,7 @@ class Takeover(Struct, dict=True):
         entries = self._entries.pop(unit, ())
         if not entries:
             return None
+        # The newest entry alone decides the outcome.
         newest, *earlier = entries
         observed = snapshot.observed.get(unit)
         is_outdated = self._is_outdated(newest)
@@ -198,8 +205,8 @@ class Takeover(Struct, dict=True):
             return None
 
         desired = snapshot.desired.get(unit)
-        # The newest entry decided the outcome, but earlier entries can contribute to the documents. Leave out the
-        # outdated ones, unless all are outdated.
+        # Build the documents. If the newest execution failed before its first effect, they come partly from earlier
+        # entries. Use outdated entries for that only if there are no others.
         up_to_date = [each for each in entries if not self._is_outdated(each)]
         entry = _entry_to_import(up_to_date or entries, desired, observed)
         documents: ImportedDocuments | None
@@ -436,14 +443,15 @@ def _entry_to_import(
 ) -> DeadRunEntry:
     """Return the newest entry, with the unit's previous document if that execution failed before its first effect.
 
-    The previous document comes from the next older entry, to which the same rule applies, or else from the state.
+    Suppose that dead run A deployed the unit, and dead run B failed to start it. B changed nothing, so the result has
+    B's failure and A's spec. If there is no earlier entry, the spec comes from `desired`, the document in the state.
     """
     newest, *earlier = entries
     condition = newest.checkpoint.observed.condition if newest.checkpoint else None
     failed_before_effects = condition is not None and condition.unstarted
     if newest.document is None or not failed_before_effects or newest.work is Work.TEARDOWN:
         return newest
-    if earlier:
+    if earlier:  # Use the documents as the earlier runs left them. Those runs may have failed to start too.
         previous = _entry_to_import(earlier, desired, observed)
         desired = previous.document
         observed = previous.checkpoint.observed if previous.checkpoint else observed
@@ -458,6 +466,7 @@ def _with_attempts_since_stored_receipt(
     Suppose that dead run A deployed the unit, and dead run B was interrupted in its next execution. B's start record
     counts from A's receipt. But the uncertain unit keeps the older receipt in the state, so the record is rebuilt.
     """
+    # `without_void_attempts` clears the attempts if they do not count from the receipt in `observed`.
     counts_from_other_receipt = document.attempts and without_void_attempts(document, observed).attempts is None
     return start_record(document, desired, observed) if counts_from_other_receipt else document
 

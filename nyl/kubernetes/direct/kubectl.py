@@ -93,6 +93,7 @@ class Schedule(Struct, frozen=True, order=True):
 
     phase: Phase
     wave: int = 0
+    """The order within the phase: Argo CD's `sync-wave`, or else Helm's `hook-weight`."""
     is_task: bool = False
     """Whether the object is a hook that runs to completion. Other hooks may contain data and are never deleted."""
     reruns: bool = False
@@ -113,7 +114,7 @@ _APPLIED_EVENTS = {
 
 
 def schedule_of(value: Mapping[str, Any]) -> Schedule:
-    """Return the schedule of an object that is not skipped. A hook with several events runs in the first phase."""
+    """Return the schedule of an object without a `skipped_hook`. Of several events, the earliest counts."""
     if kind_of(value) in DEFINITION_KINDS:
         return Schedule(Phase.DEFINITIONS)
     annotations = _annotations(value)

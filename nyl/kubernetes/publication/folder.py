@@ -55,7 +55,7 @@ class OutputTree:
         on_wait: Callable[[str], None] = lambda text: None,
         check_index: Callable[[Index], None] = lambda index: None,
     ) -> None:
-        """`check_index` can reject the existing tree by raising."""
+        """The tree is in `base / prefix`. `check_index` can reject the existing tree by raising."""
         self._check_index = check_index
         self._folder = OutputFolder(base, prefix)
         self._on_wait = on_wait

@@ -78,7 +78,7 @@ def literal_part(document: RawDocument, file: str) -> str:
     document = _without_outer_tags(document)
     if document.is_flow:
         parse_text(document.text, file, document.line)  # Report syntax errors, which `split_unit` does not handle.
-    parts = split_unit(document, file)
+    parts = split_unit(document, file)  # A Release has an envelope and a spec, as a unit does.
     if parts.spec is None or not has_template_tags(parts.spec):
         return document.text
     if document.is_flow or _inline_value(parts.spec):
@@ -158,7 +158,7 @@ def _inputs_block(lines: list[str], file: str, first_line: int) -> range:
     nested = [index for index in range(start + 1, next_field) if _is_nested(lines[index], indentation)]
     last = max(nested, default=start)
     for number in range(start, last + 1):
-        if has_active_tags(lines[number]):
+        if has_active_tags(lines[number]):  # This ignores a `{{ ... }}` in a YAML comment.
             raise _templated_inputs_error(file, first_line + number, lines[number])
     return range(start, last + 1)
 

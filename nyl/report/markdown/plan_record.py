@@ -10,6 +10,9 @@ compares it with the new plan. That comparison only informs reviewers.
 The *shown record* limits what runs. It lists the destructive changes that the pull request causes and the comment
 displays, because merging approves only those. `shown_line` writes it. After the merge, the Action reads it with
 `read_shown` and passes it to `nyl reconcile --shown`.
+
+Suppose that an earlier merge left the deletion of a bucket waiting. The base branch plans that deletion too, so it is
+*pending*. The shown record lists it separately, and merging this pull request does not approve it.
 """
 
 import hashlib
@@ -45,14 +48,18 @@ _LONGEST_CELL = 90
 _SHOWN_LINE = re.compile(r"\n\n<!-- nyl:shown v1 ([\w+/=]+) -->(?=(?:\s*<!-- nyl:plan v1 [\w+/=]+ -->)?\s*\Z)")
 """Only the end of a comment counts, because the plans above it contain arbitrary text."""
 Displayed = tuple[str, str, ShownUnit]
-"""An environment, a unit and the changes that one block displays for it."""
+"""An environment, a unit and the changes that one part of the comment, such as an alert, displays for it."""
 
 
 class Replacements(Struct, frozen=True, omit_defaults=True):
     """Identifies the resources that a unit's replacements create. A merge does not approve ones with other values."""
 
     inputs: str | None = None
-    """The execution key. If a provisional plan cannot know the new values, the digest of the unit's own inputs."""
+    """A hash of the inputs, usually the execution key.
+
+    If a provisional plan does not know the new values, it hashes only the unit's *own* inputs: its spec and files,
+    without the outputs of its producers.
+    """
     targets: dict[str, str] = {}
     """A digest of each new resource's values, by address."""
 
@@ -73,11 +80,7 @@ class Replacements(Struct, frozen=True, omit_defaults=True):
 
 
 class ShownEnvironment(Struct, frozen=True):
-    """An environment's part of the shown record.
-
-    A change is *pending* if an earlier merge left it waiting, so that the base branch plans it too. Merging this pull
-    request does not approve it.
-    """
+    """An environment's part of the shown record."""
 
     project: str | None
     """Distinguishes the projects of one repository."""
@@ -89,13 +92,16 @@ class ShownEnvironment(Struct, frozen=True):
     uncompared: tuple[str, ...] = ()
     """The units that could not be compared with the base branch. They are not in `units` either."""
     pending_destructions: dict[str, PendingDestructions] = {}
-    """The pending destructions of the units that the pull request also changes.
+    """The pending changes of the units that are only partly pending, and are therefore also in `units`.
 
-    They are kept out of `units`, where earlier releases of nyl would count them as approved.
+    These changes are stored apart, because in `units` earlier releases of nyl would count them as approved.
     """
 
     def comment_on(self, unit: str, number: int) -> PlanComment:
-        """Return one unit's part of the shown record of pull request `number`."""
+        """Return one unit's part of the shown record of pull request `number`.
+
+        In the result, `on_base` marks an entirely pending unit, and `pending` has the changes of a partly pending one.
+        """
         replacements = self.replacements.get(unit, Replacements())
         return PlanComment(
             number,
@@ -289,7 +295,10 @@ def _summary_and_digest(unit: Mapping[str, Any]) -> tuple[str, str]:
 
 
 def _without_routine_flag(resource: Mapping[str, Any]) -> dict[str, Any]:
-    """If a pull request adds a type to `routineReplacements`, only the plan after the merge has the flag."""
+    """Remove the field `routine`, which can differ between two plans of the same change.
+
+    For example, if a pull request adds a type to `routineReplacements`, only the plan after the merge has the field.
+    """
     return {key: value for key, value in resource.items() if key != "routine"}
 
 

@@ -185,7 +185,7 @@ def _fetch_state(access: StateAccess) -> tuple[RefTips, tuple[str, str]]:
 
     `state_commits` fails if the two state refs disagree. A fetch can see half of a push, so retry once.
     """
-    tips = access.look()
+    tips = access.look()  # fetches all of the environment's refs
     access.fetch_history(*tips.state)
     try:
         return tips, access.state_commits(tips, limit=None)

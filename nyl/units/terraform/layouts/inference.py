@@ -4,6 +4,7 @@ A *deployment* is one way to apply a module: its directory, environment and argu
 *pattern* become one unit. For example, `envs/dev/app` and `envs/prod/app` both have the pattern `envs/*/app`. A
 directory without an environment in its path is its own pattern. A *stage* is a well-known environment name, like `dev`.
 A *project* is an entry of `atlantis.yaml`. It arrives here as a deployment whose `project` field is set.
+If the evidence is ambiguous, the deployment gets a *question*: a problem that disables the unit until it is answered.
 
 Call `infer_deployments` first, and `with_environment_names` to match the result to the existing Environments.
 `name_sources` and `prerequisites` then supply the units' names and dependencies.
@@ -75,6 +76,7 @@ def infer_deployments(layout: Layout) -> list[RootDeployment]:
         else:
             root_deployments = [RootDeployment(root.directory)]
         deployments += [_with_pattern(deployment, from_path) for deployment in root_deployments]
+    # Use weaker evidence for the deployments that still have no environment.
     hints = {root.directory: root.hints for root in layout.roots if root.directory in non_samples}
     deployments = _with_hinted_environments(deployments, hints)
     deployments = _with_unnamed_production(deployments, hints)
@@ -138,7 +140,10 @@ def _with_one_spelling(deployments: Sequence[RootDeployment], existing: Collecti
 
 
 def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | None) -> RootDeployment:
-    """Set the pattern. `from_path` has the environment in the module's path, if there is one."""
+    """Set the pattern, and add a question if the path contradicts itself or the deployment's environment.
+
+    `from_path` has the environment in the module's path, if any. For `prod/app-dev`, its `conflict` has the second one.
+    """
     if from_path is None:
         return replace(deployment, pattern=deployment.directory)
     second_environment = from_path.conflict or deployment.environment or from_path.environment
@@ -148,7 +153,7 @@ def _with_pattern(deployment: RootDeployment, from_path: EnvironmentDirectory | 
 
 
 def _conflict_question(first: str, second: str) -> AdoptionProblem | None:
-    """Return a question, which disables the unit, if exactly one of a module's two environments is production."""
+    """Return a question if exactly one of a module's two environments is production."""
     if is_production(first) == is_production(second):
         return None
     text = f"Does the module belong to {first} or to {second}? Its path and settings name both."
@@ -175,6 +180,7 @@ def _atlantis_deployments(
     for listed in projects:
         suggested = list(_project_environments(listed, from_path, is_only_project=len(projects) == 1))
         deployment = replace(listed, environment=next(iter(suggested), None), evidence="atlantis.yaml")
+        # Compare the chosen name with the others, if both contain a stage: `prod.tfvars` contradicts `envs/dev/app`.
         conflicts = (
             _conflict_question(suggested[0], name) for name in suggested if stages(name) and stages(suggested[0])
         )
@@ -195,14 +201,15 @@ def _project_environments(
 
     1. The directory, such as `envs/prod/app`, if the module has no other project.
     2. The stages in the workspace and in the paths of argument files, such as `prod.tfvars`.
-    3. The directory. If it has no environment and step 2 found none, the first stage in the project's name, backend
+    3. If step 2 finds none and the directory has no environment, the first stage in the project's name, backend
        settings or variables.
-    4. Without an environment in the directory, the workspace or project name, if the module has several projects.
+    4. The directory, even if the module has several projects.
+    5. Without an environment in the directory, the workspace or project name, if the module has several projects.
     """
     settings = deployment.settings
     workspace = settings.get("workspace", "default")
     name = deployment.project.name if deployment.project else ""
-    if from_path and is_only_project:
+    if from_path and is_only_project:  # step 1
         yield from_path.environment
     files = (*deployment.var_files, *deployment.backend_files)
     paths = [posixpath.relpath(f"/{path}", f"/{deployment.directory}") for path in files]
@@ -215,10 +222,10 @@ def _project_environments(
     in_name_or_values = [word for text in (name, *values) for word in find_stages(text) if word not in directory_words]
     if not stage_words and not from_path:
         stage_words = in_name_or_values[:1]
-    yield from (as_name([word]) for word in stage_words)
-    if from_path:
+    yield from (as_name([word]) for word in stage_words)  # step 2, or else step 3
+    if from_path:  # step 4
         yield from_path.environment
-    elif not is_only_project:
+    elif not is_only_project:  # step 5
         workspace_or_name = as_name(words(name if workspace == "default" else workspace))
         if workspace_or_name:
             yield workspace_or_name
