@@ -46,7 +46,7 @@ SHORTEST_MASKED = 4
 SHORTEST_RUNNER_VALUE = 6
 """The minimum length for masking a `TF_VAR_*` value, or a line or member of a secret variable.
 
-A secret variable whose whole value is shorter counts only as a whole word in reports and in `Masker.ranges`.
+If a secret variable's whole value is shorter, reports and `Masker.ranges` match it only as a whole word.
 """
 
 _SHORTEST_DISTINCTIVE = 8
@@ -193,13 +193,14 @@ class DisplayMasker(Masker):
     parameter may contain a VPC's ID. Rejecting such outputs would fail the unit, and Terraform already rejects an
     output that derives from a secret and is not marked as sensitive.
 
-    The method that registers a value determines where this masker masks or detects it:
+    The method that registers a value determines what applies to it. This object masks text, and keeps a plain `Masker`
+    for each other purpose: `portable` masks resource addresses, and `secrets` rejects outputs in `reveals`.
 
-        Method            Used for                          In text    In resource addresses    By `reveals`
-        add               the unit's secrets                yes        yes                      yes
-        hide              Terraform's sensitive values      yes        yes                      no
-        hide_variables    secret variables                  yes        no                       no
-        request           `add-mask` commands of any unit   yes        no                       no
+        Method            Used for                          In text    In `portable`    In `secrets`
+        add               the unit's secrets                yes        yes              yes
+        hide              Terraform's sensitive values      yes        yes              no
+        hide_variables    secret variables                  yes        no               no
+        request           `add-mask` commands of any unit   yes        no               no
 
     `names` are the unit's and its environment's names. An `add-mask` value that is part of a name is not masked.
     """
@@ -207,11 +208,10 @@ class DisplayMasker(Masker):
     def __init__(self, secrets: Masker, names: Collection[str] = ()) -> None:
         super().__init__(secrets._known.secrets)
         self.secrets = secrets
-        """Masks only the secrets, for `reveals`."""
         self.portable = Masker(secrets._known.secrets)
-        """Masks resource addresses alike in every job. It omits secret variables, which differ between jobs."""
+        """Gives the same result in every CI job, because it omits the secret variables, which differ between jobs."""
         self.unhashable = Masker(secrets._known.secrets)
-        """Masks what must not enter the hash in `mask_address`, because a secret could be guessed from its hash."""
+        """Masks an address before `mask_address` hashes it. It has the secrets, and those members that `hide` adds."""
         self._names = names
         self._cached = _CombinedSecrets(own=self._known, requested=(), combined=self._known)
 
@@ -224,7 +224,7 @@ class DisplayMasker(Masker):
         """Mask values in text and in resource addresses, but allow them in outputs."""
         super().add(*values)
         self.portable.add(*values)
-        # Terraform may report a secret, or a member of one, as a sensitive value. Keep it out of the hash all the same.
+        # Suppose that a secret is `{"pin": "4711"}`, and Terraform reports `4711` as sensitive. It must not be hashed.
         secrets_and_members = {text for secret in self.secrets._known.secrets for text in _with_members(secret)}
         self.unhashable.add(*secrets_and_members.intersection(values))
 
@@ -392,6 +392,7 @@ class RunnerValues:
                 values.update(text for text in _with_members(value) if len(text.strip()) >= SHORTEST_RUNNER_VALUE)
         values.difference_update(names)
         values |= secret_texts(secrets, names)
+        # A value such as `east` is masked only as a whole word, and so leaves `at least` intact.
         words = sorted(text for text in values if text.isalpha() or len(text) < SHORTEST_RUNNER_VALUE)
         self._words = _whole_words(words) if words else None
         masked_anywhere = values.difference(words)
@@ -414,8 +415,12 @@ class RunnerValues:
 def mask_address(address: str, masker: Masker, runner_values: RunnerValues | None) -> str:
     """Mask a resource address in the same way in every job, because published plans are compared with fresh ones.
 
-    `disk["alice"]` and `disk["bob"]` could both become `disk["***"]`. If the key is a hidden value or one of the
-    `runner_values`, a hash of the address keeps them apart, as in `disk["***"] (3285d39e)`.
+    `disk["alice"]` and `disk["bob"]` could both become `disk["***"]`, so a hash of the address keeps them apart. A
+    short secret could be guessed from its hash, so secrets are masked before hashing:
+
+        If `alice` is                        Hash input       Result
+        a hidden value or a runner value     disk["alice"]    disk["***"] (3285d39e)
+        one of the unit's secrets            disk["***"]      disk["***"], because a hash would add nothing
     """
     hash_input = _hash_input_masker(masker).mask(address)
     masked = _address_masker(masker).mask(address)
@@ -429,8 +434,7 @@ def mask_address(address: str, masker: Masker, runner_values: RunnerValues | Non
 def is_ambiguous(address: str, masker: Masker) -> bool:
     """Return whether `mask_address` can return the same text for another address.
 
-    This happens if the address contains a secret, such as one from the unit's `env.secrets`. Secrets are masked before
-    the address is hashed, because a short secret could be guessed from its hash.
+    This happens if the address contains a secret, such as one from the unit's `env.secrets`.
     """
     return MASK in _hash_input_masker(masker).mask(address)
 

@@ -95,7 +95,7 @@ def _is_up_to_date(project: Project, plan: EnvironmentReport) -> bool:
     Two kinds of work are ignored, because they would include the pipeline in every other team's merge:
 
     * A drift repair that waits, such as for an approval. The pipeline's own team should start it.
-    * Recording a new commit in a promotion's source. It always has one to record, even if only other pipelines changed.
+    * Recording the new commit, which an environment that is promoted from must do even if only other pipelines changed.
     """
     is_promotion_source = any(path.from_environment == plan.environment for path in project.promotion_paths.values())
     if is_promotion_source:
@@ -167,7 +167,7 @@ def _may_differ(workspace: Workspace, unit_changes: UnitChanges, name: str, base
         write_out(f"Environment {name} changed.\n")
         return True
     try:
-        # With `running=()`, producers in other environments do not count. `pipeline_rules` adds a pipeline's readers.
+        # With `running=()`, producers in other environments do not count. `pipeline_rules` handles those.
         units = unit_changes.affected_units(name, running=())
     except NylError as error:
         _log_assumption(f"Assuming that {name} changed", error)

@@ -239,7 +239,7 @@ def substitute(value: object, values: Mapping[str, Any], pointer: str = "") -> A
 
 
 def read_requirements(environment: str, unit: RenderedUnit, references: Iterable[Reference]) -> Iterator[Requirement]:
-    """Yield the unchecked requirements of a unit in `environment`. Its local producers get no environment name."""
+    """Yield the unchecked requirements of a unit. If `environment` is dev, the producer `dev/db` becomes `db`."""
     producers = {join(reference.pointer, "fromUnit"): reference.producer for reference in references}
     for index, entry in enumerate(unit.spec.get("dependsOn", ())):
         if isinstance(entry, dict):
@@ -330,7 +330,8 @@ def collect_cycles(
 ) -> None:
     """Add one NYL-DEPENDENCY-CYCLE error per cycle.
 
-    `what` is "Units" or "Environments". `with_terragrunt_dependencies` are names of units.
+    `what` is "Units" or "Environments". If a cycle includes one of the units in `with_terragrunt_dependencies`, the fix
+    also mentions Terragrunt's `dependency` blocks.
     """
     for cycle in cycles_of(dependencies):
         causes = "references or dependsOn entries"

@@ -7,12 +7,14 @@ this order:
 1. `settle_units` marks `db` as deleting, or `with_request` does for `nyl teardown`. The mark goes into the *ledger*:
    the state that the run has read (`ledger.snapshot`), with the run's changes on top (`ledger.desired`).
 2. `is_outside` selects the marked units, and a `TeardownRecord` collects the decisions about them.
-3. `driver_options` instructs the driver, and `teardown_checkpoint` records its outcome.
+3. `driver_options` instructs the driver. `as_recorded` and `teardown_checkpoint` turn its outcome into a checkpoint. If
+   a new teardown failed before it destroyed anything, `unstarted_checkpoint` is used instead.
 
-Plans and reports list the leaving units with `find_leaving`.
+`find_leaving` serves plans and reports, and lists only units that the environment no longer selects. `is_outside` is
+broader: it adds the leaving units that are held, and selected ones that `nyl teardown` or a change of kind has marked.
 
-A unit's `document` is its desired state, whose field `deletion` says why the unit is leaving. `owned` is the ownership
-set, and `kinds` knows each recorded unit's driver and newest deletion policy.
+A unit's `document` is its desired state, whose field `deletion` is the mark. `owned` is the ownership set, and `kinds`
+knows each recorded unit's driver and newest deletion policy.
 """
 
 from collections.abc import Callable, Mapping, Set
@@ -139,10 +141,10 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
         declared_kind = owned.get(name)
         recorded_kind = (document.unit.api_version, document.unit.kind)
         if declared_kind == recorded_kind:
-            effect = LeavingEffect.TEARDOWN  # ignored for a unit that stays
+            effect = LeavingEffect.TEARDOWN  # a placeholder, which `decide_lifecycle` ignores for a unit that stays
         else:
             document = _apply_newest_policy(ledger, document, kinds)
-            # A script is torn down with its last successful spec. A failed one may name someone else's resources.
+            # Give a script its last successful spec, because a spec that failed may name someone else's resources.
             document = for_teardown(document, ledger.observed_of(name))
             effect = kinds.leaving_effect(document)
         transition = decide_lifecycle(document, declared_kind, effect)
@@ -155,7 +157,7 @@ def settle_units(ledger: Ledger, owned: Mapping[str, Kind], kinds: RecordedKinds
             continue
         transitions[name] = transition
         before[name] = document
-        if transition.document is None:
+        if transition.document is None:  # Nothing is left to record, as for a removed unit that never ran.
             ledger.drop(name)
         else:
             ledger.desired[name] = transition.document
@@ -180,8 +182,8 @@ def _apply_newest_policy(ledger: Ledger, document: DesiredUnit, kinds: RecordedK
     """
     name = document.unit.name
     uid = document.unit.uid
-    # This run may have put a newer policy in the ledger, such as Retain where the state has Teardown. Remember it in
-    # `kinds`, so that Retain still applies if `undo_settlement` resets the ledger and `settle_units` runs again.
+    # `ledger.desired` has the documents that this run changed. Suppose that one says Retain, and the state Teardown.
+    # Copy Retain to `kinds`, so that it still applies if `undo_settlement` resets the ledger and `settle_units` reruns.
     if uid is not None and name in ledger.desired:
         kinds.policies.setdefault(uid, policy_of(document.resolved_spec))
     updated = kinds.with_policy(document)
@@ -224,7 +226,7 @@ def with_request(ledger: Ledger, name: str, intent: TeardownIntent, kinds: Recor
     recorded = ledger.desired_of(name)
     assert recorded is not None
     document = for_teardown(kinds.with_policy(recorded), ledger.observed_of(name))
-    # Without its pending deletion, the effect depends only on the policy and on the driver.
+    # Ignore an earlier mark, which would decide the effect in place of the policy and the driver.
     effect = kinds.leaving_effect(replace(document, deletion=None))
     # Here, `look_alikes` has only true successors: units that share the resources, and that --all does not tear down.
     successor = ledger.look_alikes.get(name)
@@ -299,13 +301,13 @@ def may_be_recreated(document: DesiredUnit, owned: Mapping[str, Kind]) -> bool:
 
 
 def recorded_before(ledger: Ledger, settlement: Settlement) -> Mapping[str, DesiredUnit]:
-    """Return the desired documents as they were before `settle_units`, including the changes of dead runs."""
+    """Return the desired documents for `find_leaving`: after the import of dead runs, but before `settle_units`."""
     changed_by_dead_runs = ledger.takeover.touched
     torn_down_by_dead_runs = ledger.takeover.removed & ledger.dropped
     documents = dict(ledger.snapshot.desired)
     newly_leaving = settlement.having(LifecycleChange.LEFT)
-    # If a hotfix lacked a unit and this commit removes it, the snapshot has a tombstone, which `find_leaving` would
-    # skip. Newly leaving units are therefore taken from `settlement.before`, where they are active.
+    # The snapshot lacks the changes of dead runs. It can also be outdated for a newly leaving unit: if a hotfix lacked
+    # the unit, the snapshot has a tombstone, which `find_leaving` would skip. In `settlement.before`, it is active.
     for name in changed_by_dead_runs.union(newly_leaving):
         document = settlement.before.get(name) or ledger.desired_of(name)
         if document is not None:
@@ -323,7 +325,7 @@ def find_leaving(
 ) -> tuple[Leaving, ...]:
     """Return the recorded units that leave the ownership set, sorted by name.
 
-    Tombstones, held units and units without an incarnation are excluded.
+    Tombstones, held units, and units that never ran or are already torn down are excluded.
     """
     leaving = []
     for name, document in sorted(desired.items()):

@@ -84,7 +84,7 @@ class _Hunk(Struct, frozen=True):
     def may_be_undone_by(self, other: "_Hunk") -> bool:
         """Return whether `other` is in a position where it could undo this hunk."""
         # A removed resource or list item may be restored anywhere. Other hunks must overlap or touch.
-        is_removal = self.start == self.end
+        is_removal = self.start == self.end  # The hunk leaves no lines in the source commit.
         return is_removal or (self.start <= other.end and other.start <= self.end)
 
 

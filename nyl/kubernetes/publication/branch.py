@@ -114,7 +114,10 @@ class PublishedFolder:
         return {path: contents[oid] for path, oid in oids.items()}
 
     def digests(self, paths: Collection[str], expected: Mapping[str, FileFacts]) -> dict[str, str]:
-        """Return the SHA-256 of each path that exists. A file whose blob ID is in `expected` need not be read."""
+        """Return the SHA-256 of each path that exists, or `NOT_A_FILE` for a symlink or another unexpected mode.
+
+        `expected` has known hashes by path. A file with the same Git blob ID as its entry there need not be read.
+        """
         digests: dict[str, str] = {}
         unknown: dict[str, str] = {}
         for path in paths:

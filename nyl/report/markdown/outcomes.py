@@ -223,7 +223,7 @@ def change_summary(unit: UnitReport) -> str:
         return "**not planned**"
     if unit.resources:
         return _resource_counts(unit.resources) + provisional_label(unit)
-    # A waiting unit whose inputs will not change may still be expected to stop after its producers have run.
+    # `forecast.stop` is the reason that a waiting unit will probably not proceed, even after its producers have run.
     is_expected_to_stop = unit.forecast is not None and unit.forecast.stop is not None
     stops_before_plan = stays_current(unit) and is_expected_to_stop
     if unit.changes is None or stops_before_plan:

@@ -6,13 +6,15 @@
 
 If a commit corrects `down.sh`, the unit does not run again, but its teardown should use the correction. If that commit
 also edits `env/dev.json`, the new teardown could delete resources that `command` never deployed.
-`NamedFiles.changes_since` distinguishes these cases. `command_paths` examines only the command line of a single step.
-
-The steps are `command`, `verify` and `teardown`. In names such as `step_lines`, "step" means only the last two.
+`NamedFiles.changes_since` distinguishes these cases. It compares the *step files*, which are the files of the steps
+`verify` and `teardown`, and then checks whether the third step, `command`, uses a changed file.
 
 A step *names* a file if the path appears in its command line, or in a script that it names. That covers shell scripts,
 Makefiles, and local imports in Python, JavaScript, TypeScript and Ruby. It misses the files that Go, Ansible or another
 tool loads, and can miss a computed path. The user must then list the file in `spec.files`, or pass it as an argument.
+
+`NamedFiles` follows scripts, whereas `command_paths` examines only one command line. The functions from `_words` onward
+extract literal paths and glob patterns from a script's text.
 
 Execution keys never depend on these results, because a script can also read files that it does not name.
 """
@@ -66,17 +68,17 @@ _WILDCARD_OR_VARIABLE = re.compile(r"[*?\[{$]")
 
 
 class StepChanges(Struct, frozen=True):
-    """How the files of a current unit's `verify` and `teardown` steps differ from the commit in nyl's state."""
+    """How a current unit's step files differ from those at the commit in nyl's state."""
 
     changed: tuple[str, ...] = ()
     missing: tuple[str, ...] = ()
-    """Deleted files that the steps still name."""
+    """Deleted files that `verify` or `teardown` still names."""
     undeployed: tuple[str, ...] = ()
     """Changed files that `command` uses. It has not run with them, so they may describe other resources."""
 
     @property
     def is_safe_update(self) -> bool:
-        """Whether the steps' files changed, and can be used with the resources that are already deployed."""
+        """Whether the step files changed, and can be used with the resources that are already deployed."""
         return bool(self.changed) and not (self.missing or self.undeployed)
 
 
@@ -94,8 +96,8 @@ class NamedFiles(Struct, frozen=True, dict=True):
     follows_imports: bool = True
     """Whether to follow packages and imports such as `require("./config")`. Python modules are always followed.
 
-    It is off when nyl decides whether to run a preview's teardown, because a variable in an imported file may merely
-    tag a shared resource.
+    nyl guesses from a variable such as NYL_ENVIRONMENT that a preview's teardown deletes only its own resources. It
+    turns this off for that guess, because an imported file may use the variable just to tag a shared resource.
     """
 
     @property
@@ -116,7 +118,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
         return self._variable_lines_in(self._deploy_paths)
 
     def changes_since(self, recorded: SourceTree) -> StepChanges:
-        """Compare the steps' files with those in `recorded`, the unit's commit in nyl's state."""
+        """Compare the step files with those in `recorded`, the unit's commit in nyl's state."""
         changed = self._changed_among(self._verify_and_teardown_paths, recorded)
         if not changed:
             return StepChanges()
@@ -139,7 +141,8 @@ class NamedFiles(Struct, frozen=True, dict=True):
         teardown, _ = teardown_step(self.spec)
         verify_teardown_scripts = set(filter(self._is_script, self._tracked_files(self._verify_and_teardown_paths)))
         changed = self.tree.remember(("changed-since", recorded), lambda tree: _changed_files(recorded, tree))
-        # 1. The teardown may read the files that its scripts name, and those that match its patterns.
+        # 1. Find the changed files that the teardown may read. With `teardown: ./down.sh`, these are the files that
+        # `down.sh` names, and those that match a pattern such as `env/$NAME.json`. `down.sh` itself does not count.
         named_in_argv = self._named_in_command_line(teardown)
         teardown_paths = self._follow_scripts(named_in_argv)
         named_by_scripts = set(self._tracked_files(teardown_paths)) - set(self._tracked_files(named_in_argv))
@@ -156,7 +159,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
     ) -> set[str]:
         """Return those of `files` that match a pattern in a step's `argv`, or in the scripts among its `named_paths`.
 
-        `step_scripts` are the scripts of `verify` and `teardown`.
+        `argv` and `named_paths` belong to `command` or to `teardown`. `verify_teardown_scripts` is the same for both.
         """
         patterns = self._candidate_paths(_patterns("\n".join((*argv, self._values_and_env))))
         scripts = filter(self._may_be_script, self._tracked_files(named_paths))
@@ -170,7 +173,7 @@ class NamedFiles(Struct, frozen=True, dict=True):
         computed_patterns = {pattern for pattern in patterns if _COMPUTED in pattern}
         matched = set()
         for file in files:
-            # Only a computed path counts as reading a script: `. env/$NAME.sh` may, but `chmod +x *.sh` does not.
+            # Only a computed path can match `down.sh`: `. ./$NAME.sh` may read it, but `chmod +x *.sh` does not.
             applicable = computed_patterns if file in verify_teardown_scripts else patterns
             if any(_matches_file_or_parent(pattern, file) for pattern in applicable):
                 matched.add(file)

@@ -5,11 +5,12 @@ another target's, and has an ApplicationSet instead of a catalog. A teardown has
 
 * Phase one, `_remove_applications`, pushes a commit that deletes the children's files. Argo CD deletes their workloads.
 * `_poll` checks whether the wait is over. `spec.teardownWait` selects whether nyl waits for `--confirm-removed`,
-  for a delay, or until it observes that the cluster no longer has the Applications.
+  for a delay, or until it *observes* with kubectl that the cluster no longer has the Applications.
 * Phase two, `_remove_tree`, pushes a commit that deletes the other files.
 
-The wait can span several runs. `tear_down` returns `Waiting`, and nyl's engine stores its progress and passes it to the
-next call as `order.progress`. `plan_teardown` describes both phases without changing anything.
+The wait can span several runs. `tear_down` then returns the outcome `Waiting`, with the progress as a `Wait` in JSON.
+nyl's engine stores that, and passes it to the next call as `order.progress`. `Over` says why a wait has ended.
+`plan_teardown` describes both phases without changing anything.
 
 The tree's index lists the files, so no manifest is rendered. If the branch moves, a phase restarts on the new head.
 """
@@ -145,7 +146,13 @@ class _Teardown:
         self._policy = wait_policy(unit.spec)
 
     def outcome(self, wait: Wait | None) -> TeardownOutcome:
-        """Do the next step. `wait` is None before phase one. Raises NylError only if nothing was pushed."""
+        """Do the next step. Raises NylError only if nothing was pushed.
+
+        Option                Before phase one (`wait` is None)    During the wait
+        none                  phase one                            poll, then phase two if the wait is over
+        --confirm-removed     phase two                            phase two
+        --allow-incomplete    phase two, as incomplete             poll, then phase two, as incomplete unless it is over
+        """
         self._check_preview_location()
         ended_by_operator = over_by_order(wait, self._order)  # with `--confirm-removed` or `--allow-incomplete`
         if ended_by_operator is None:
@@ -155,7 +162,7 @@ class _Teardown:
             return self._run_phase_two(polled) if isinstance(polled, Over) else polled
         if self._order.confirm_removed:
             return self._run_phase_two(ended_by_operator)
-        # `--allow-incomplete` goes straight to phase two. If the wait is over anyway, report that it ended normally.
+        # Only `--allow-incomplete` remains.
         if wait is None:
             return self._run_phase_two(ended_by_operator, expects_tree=True)
         polled = self._poll(wait)
@@ -164,7 +171,8 @@ class _Teardown:
     def tree(self, *, expects_tree: bool) -> CurrentTree | Failed | Removed:
         """Read the tree from the branch's head, or return the outcome if the unit owns none. Raises NylError.
 
-        Pass `expects_tree` while the workloads may still run. A missing tree is then not a complete teardown.
+        Suppose that someone has deleted the tree. With `expects_tree`, the teardown ends as incomplete, because the
+        workloads may still run. Once the wait is over or unnecessary, pass False, and a deleted tree is no problem.
         """
         target = declared_target(self._source.project, self._unit.spec["target"])
         published = self._source.open_publication(target.publication)
@@ -173,7 +181,7 @@ class _Teardown:
         )
 
     def _check_preview_location(self) -> None:
-        """With `--source`, the project could specify another location for a preview's tree than the published one."""
+        """Raise NylError if the project, as selected by `--source`, has another location for a preview's tree."""
         if COPY in self._unit.spec:
             check_same_place(self._unit.spec, self._source.project)
 
@@ -206,13 +214,15 @@ class _Teardown:
         """Remove the children from the branch and return `Waiting`, or run phase two if there is nothing to await."""
         children = tree.children
         observes = self._policy.strategy is WaitStrategy.OBSERVE
-        # Even without children, the catalog or the ApplicationSet may manage Applications that left the branch earlier.
+        # 1. Decide whether to skip the wait. Even without children, the catalog or the ApplicationSet may manage
+        # Applications that left the branch earlier, and kubectl can find those.
         watches_catalog_or_set = observes and _has_catalog_or_application_set(tree)
         awaited = _awaited_applications(tree)
         # `former_children` are those at the receipt's commit. None means that they are unknown, so nyl must wait.
         if not awaited and tree.former_children is not None and not watches_catalog_or_set:
             return self._remove_tree(Over("there were no Applications to wait for"), expects_tree=False)
 
+        # 2. Push the removal. `is_right_cluster` means that kubectl reaches the cluster that deploys the tree.
         is_right_cluster = False
         if children:
             if observes:
@@ -220,10 +230,12 @@ class _Teardown:
                 cluster_problem = check_cluster(self._kubectl, published_applications(tree.published))
                 is_right_cluster = not cluster_problem
             self._push_removal(tree, withdrawal_of_applications(tree.index, children))
+        # 3. Start the wait. `is_unconfirmed` means that Argo CD may still await a person's consent to an earlier
+        # deletion, so that a delay does not end the wait. `seen_in` is the kubeconfig context that passed the check.
         wait = Wait(self._commit_time(), awaited, is_unconfirmed=bool(tree.index.unconfirmed))
         if is_right_cluster:
             wait = replace(wait, seen_in=self._kubectl.cluster or "")
-        # Return before observing, so that the engine records the Applications' names. `again` continues in this run.
+        # Return before observing, so that the engine records `awaited`. `again` asks for another call in this run.
         reason = why_it_waits(self._policy, wait, None, self._confirm_command.line)
         return Waiting(reason, wait.progress, again=observes)
 
@@ -244,7 +256,7 @@ class _Teardown:
         wait_end = over_by_policy(self._policy, wait, self._commit_time(), observation)
         if wait_end is None:
             return Waiting(why_it_waits(self._policy, wait, observation, self._confirm_command.line), wait.progress)
-        ended_in_earlier_call = bool(wait.confirmed)
+        ended_in_earlier_call = bool(wait.confirmed)  # `confirmed` has the reason that the wait ended.
         if ended_in_earlier_call or time.monotonic() - began < _HOLD_CHECK_SECONDS:
             return wait_end
         # The wait is over, but an operator may have put a hold on the unit during the observation. Record why the

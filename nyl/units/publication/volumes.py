@@ -52,6 +52,7 @@ class _Removal(Struct, frozen=True):
             return False
         if self.successor is None:
             return self.application.option(self.manifest, "Delete") == "confirm"
+        # One tree has `Prune=confirm`, and neither lets Argo CD prune without asking.
         return "confirm" in self._prune_options and self._prune_options <= {"confirm", "false"}
 
     @property

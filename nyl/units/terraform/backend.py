@@ -31,7 +31,10 @@ BACKEND_RECORD = "terraform.tfstate"
 """The file in the data directory in which `init` records the backend configuration."""
 LOCK_FILE = ".terraform.lock.hcl"
 ARCHIVES = "archives"
-"""The directory beside the plugin cache that has the providers' archives, named after their SHA-256."""
+"""The directory of the providers' zip files, from which nyl computes checksums that a lock file lacks.
+
+It is beside the plugin cache, and each file is named after its SHA-256.
+"""
 _PROVIDER = re.compile(r'^\s*provider\s+"([^"]+)"', re.MULTILINE)
 """Matches `provider "registry.terraform.io/hashicorp/aws"` in a lock file."""
 

@@ -130,6 +130,7 @@ def edits(before: Any, after: Any, pointer: str = "") -> Iterator[list[Any]]:
         for name in sorted(before.keys() | after.keys()):
             yield from edits(before.get(name, _ABSENT), after.get(name, _ABSENT), join(pointer, name))
     elif isinstance(before, list) and isinstance(after, list) and len(before) == len(after) == 1:
+        # Longer lists are compared as a whole, because they may be sets, whose items have no fixed position.
         yield from edits(before[0], after[0], join(pointer, "0"))
     elif json.dumps(before, sort_keys=True) != json.dumps(after, sort_keys=True):  # in Python, 1 == True
         yield [pointer, before, after]
