@@ -36,6 +36,7 @@ class _Rule:
         has_fixed_depth = "**" not in self.pattern and "[" not in self.pattern
         if has_fixed_depth and self.pattern.count("/") <= directory.count("/"):
             return False
+        # The text before the first wildcard must agree with the directory: `docs/*.md` cannot match inside `src`.
         literal = _SPECIAL_IN_PATTERN.split(self.pattern)[0]
         return literal.startswith(f"{directory}/") or directory.startswith(literal)
 

@@ -21,6 +21,10 @@ The records come from the *ledger*: the state that the run read, with the run's 
 also changes the ledger. It notes the unit's dependencies, clears a failure whose change was reverted, and imports the
 unit's result from a dead run with `ledger.settle`. That call takes the unit's key to detect an outdated result.
 
+nyl also finds producers in a unit's files. A *derived* one is required by directory, as with a Terragrunt `dependency`
+block. A *followed* one has resources that the unit reads, as with `terraform_remote_state`. A followed producer is also
+*inferred* if the unit does not declare it as a dependency.
+
 A plan cannot wait for `db`. It passes the expected output to `compute_key` and `foresee`, which apply the same rules.
 """
 
@@ -344,9 +348,8 @@ class Resolver:
         observed = self.ledger.observed_of(unit.name)
         receipt = observed.receipt if observed else None
 
-        # "Derived" dependencies come from the unit's files, such as Terragrunt's `dependency` blocks. Earlier nyl
-        # releases left them out of the key. So that an upgrade alone does not run the unit, `as_last_executed` also
-        # leaves them out, until one of those dependencies runs again.
+        # Earlier nyl releases left the derived producers out of the key. So that an upgrade alone does not run the
+        # unit, `as_last_executed` also leaves them out, until one of them runs again.
         derived = (address.seen_from(environment) for address in unit.rendered.derived)
         derived_receipts = [receipts[address] for address in derived if address in receipts and address not in running]
         spec = as_last_executed(unit.driver, spec, inputs, recorded, observed, derived_receipts)
@@ -359,7 +362,7 @@ class Resolver:
         # if outputs were only marked as `sensitive`.
         key = key_for_receipt(unit.driver, spec, inputs, receipt, recorded)
 
-        # The unit also runs again after a "followed" producer, whose resources it reads, as through a remote state.
+        # A followed producer is compared by run ID too, but only if it may have changed what the unit reads.
         followed = {address: receipts[address] for address in unit.rendered.followed if address in receipts}
         inputs = with_followed_runs(inputs, key, receipt, followed)
         return KeyedInputs(key, spec, inputs)
@@ -578,9 +581,11 @@ class Resolver:
     def _is_older_than_attempt(self, name: str, receipt_commit: str, key: str | None) -> bool:
         """Return whether the source is older than an *attempt*: an execution after the receipt that did not succeed.
 
-        Suppose that version 1 of a migration succeeded and version 3 failed. A rollback to version 1 must not run it
-        again, and neither must a hotfix that leaves it unchanged. Version 2 has never been applied, so it must run.
-        Only the receipt's version and a hotfix are therefore compared with the attempt.
+        Suppose that version 1 of a migration succeeded and version 3 failed. The result depends on the source:
+
+        * A rollback to version 1 is compared with the attempt and is older, so the migration does not run again.
+        * A hotfix is compared with the attempt too. If it leaves the migration unchanged, that does not run either.
+        * Version 2 has never been applied and must run, so it is not compared with the attempt.
         """
         recorded = self.ledger.desired_of(name)
         observed = self.ledger.observed_of(name)
@@ -620,6 +625,7 @@ class Resolver:
             repair = repair_of(self.ledger.observed_of(unit.name))
             return replace(resolution, decision=permit_unevaluated(resolution.decision, repair))
         candidate = self._candidate(unit, resolution.key, resolution.resolved_spec, resolution.decision)
+        # Decide without a review first, to learn whether the unit needs one. If it does, decide again with the review.
         unreviewed = permit(candidate, self._rules)
         review = self._review_for(unit, candidate.key, resolution.references, unreviewed)
         if review is not None:
@@ -807,8 +813,8 @@ class Resolver:
             found[address] = self._attested_producer(unit, address, found[address])
         for address in unit.rendered.inferred:
             producer = found[address]
-            # An "inferred" producer is not declared: the unit's tool reads its resources itself, and needs no receipt.
-            # The unit waits only if this command deploys that producer. If a later command does, the unit runs again.
+            # The unit's tool reads an inferred producer's resources itself, so the unit needs no receipt. It waits only
+            # if this command deploys the producer. If a later command deploys it, the unit runs again after that.
             if isinstance(producer, Unavailable) and not self._will_deploy(address, producer):
                 del found[address]
         return found
@@ -877,8 +883,8 @@ def _unavailable(producers: _Producers) -> list[Unavailable]:
 
 
 def _has_unmet_attestation(producer: Unavailable) -> bool:
-    # A warning comes from `_with_fix_as_warning` if the producer has a `fix`. Otherwise, it can only come from
-    # `_require_attestations`, which warns about each unmet attestation.
+    # `_require_attestations` adds a warning for each unmet attestation. The only other warning is that of
+    # `_with_fix_as_warning`, whose producer has a `fix`. A warning without a `fix` thus means an unmet attestation.
     return bool(producer.warnings) and not producer.fix
 
 

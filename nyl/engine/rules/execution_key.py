@@ -6,10 +6,11 @@ that field is *neutral*: it is left out of the key. See docs/concepts/how-nyl-wo
 The functions form four groups, in this order:
 
 1. The key. It includes the keys of the `dependsOn` entries that have `rerun: true`.
-2. Dependency runs, from `with_dependency_runs` on. A producer can execute again with the same key. A consumer's receipt
-   therefore also records the producers' run IDs, and `rerun_reason` compares them. For a `rerun: true` dependency, any
-   execution counts (`followed_run`). For a producer whose resources the unit reads, only an execution that may have
-   changed an output or replaced a resource counts (`with_followed_runs`).
+2. Run IDs. A producer can execute again with the same key, as for a drift repair. A consumer's receipt therefore also
+   records its producers' run IDs, and `rerun_reason` compares them. Two functions add these IDs to the inputs:
+   * `with_dependency_runs` is for `rerun: true` dependencies. Each of their executions runs the consumer again.
+   * `with_followed_runs` is for producers whose resources the unit reads, as through a Terraform remote state. Only an
+     execution that may have changed an output or replaced a resource runs the consumer again.
 3. Keys of earlier nyl versions, which `as_last_executed` and `differs_only_in_unused_files` accept, so that an upgrade
    does not run a unit again.
 4. `changed_inputs`, which lists the differences for a report.
@@ -153,7 +154,7 @@ def with_dependency_runs(
 
 
 def followed_run(receipt: Receipt | None) -> str | None:
-    """Return the ID of the run that wrote a producer's receipt, or None if the receipt is missing or too old.
+    """Return the run ID that `with_dependency_runs` records, or None if the dependency's receipt is missing or too old.
 
     Earlier nyl versions recorded no `dependency_runs`. Counting their runs as new would rerun consumers on an upgrade.
     """
@@ -234,6 +235,7 @@ def as_last_executed(
     last_deployed = last_success(recorded, observed) if recorded and derived else None
     if last_deployed is None or receipt is None:
         return resolved_spec
+    # Remove a rerun only if the deployed spec lacked it, and its producer had finished before the unit last started.
     deployed_keys = set(dependency_keys(last_deployed.resolved_spec).values())
     already_read = [producer for producer in derived if producer.finished_at.ns <= receipt.started_at.ns]
     keys_added_by_upgrade = {producer.execution_key for producer in already_read} - deployed_keys
@@ -253,14 +255,14 @@ def differs_only_in_unused_files(
     if unused and receipt.execution_key == execution_key(driver, spec, structs.replace(inputs, files=every_file)):
         return True
 
-    # Otherwise, compute a new key from the `recorded` document. That document must be the one behind the receipt, and
-    # the new key must not hide a change of the driver.
+    # Otherwise, hash the `recorded` document again without the unused files, and compare that with the present key.
+    # This requires that the document produced the receipt, and that the driver has not changed since.
     if recorded is None or recorded.execution_key != receipt.execution_key:
         return False
     if receipt.behavior_version != driver.behavior_version or recorded.unit.kind != driver.kind:
         return False
     if not unused and not any(file.unused for file in recorded.inputs.files):
-        return False
+        return False  # No file is or was unused, so the keys differ for another reason.
     used_files = tuple(file for file in recorded.inputs.files if (file.source, file.path) not in unused)
     recomputed_key = execution_key(driver, recorded.resolved_spec, structs.replace(recorded.inputs, files=used_files))
     return recomputed_key == execution_key(driver, spec, inputs)

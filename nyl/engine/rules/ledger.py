@@ -283,8 +283,8 @@ class Ledger(Struct, dict=True):
             return replace(self, snapshot=snapshot)
         renamed = Renaming(snapshot.environment, self.renames).snapshot(snapshot)
         new_names = self.renames.values()
+        # The state may already have a record under a new name. The rename replaces it, but keeps its attempts and hold.
         renamed = with_replaced_attempts(renamed, snapshot, new_names)
-        # The state may already have a record under the new name. The rename replaces it, but keeps its hold.
         overwritten = (snapshot.desired[name] for name in new_names if name in snapshot.desired)
         kept_holds = {document.unit.name: document.hold for document in overwritten if document.hold}
         return replace(self, snapshot=renamed, before_renames=snapshot, holds=kept_holds | self.holds)
@@ -299,21 +299,22 @@ def find_renames(
     """Map old to new names for the renames that are not recorded yet. Raises NYL-MOVE-INVALID.
 
     `units` is the ownership set. `dead` contains the unimported runs, with their units under the stored names.
-
-    First, match by `movedFrom`: the state has `db`, and `units` has `store` with `movedFrom: db`. Then match the rest
-    by their former names. If that rename is reverted, `db` has no `movedFrom`, but the record of `store` lists `db`.
     """
     desired, observed = _documents_with_dead_runs(state, dead)
     leaving = {name: document for name, document in desired.items() if name not in units}
     if not leaving:
         return {}
+    # A unit can be renamed to a name that has no record, or whose record has no result to lose.
     free_names = {name for name in units if name not in desired or is_replaceable(desired[name], observed.get(name))}
 
+    # 1. Match by `movedFrom`: the state has `db`, and `units` has `store` with `movedFrom: db`.
     stored_names = _stored_names_of_dead_runs(state, dead, desired)
     moves = list[tuple[str, str]]()
     for name, unit in units.items():
         moves += [(old, name) for old in _declared_old_names(unit, leaving, stored_names.get(name))]
 
+    # 2. Match the rest by former names. If the rename to `store` is reverted, `db` has no `movedFrom`, but the record
+    # of `store` lists `db` as a former name.
     unmatched_new = [units[name] for name in sorted(free_names - {new for _, new in moves})]
     unmatched_old = sorted(leaving.keys() - {old for old, _ in moves})
     previous_units = state.environment_record.ownership if state.environment_record else ()
@@ -321,6 +322,7 @@ def find_renames(
         matches = _units_sharing_a_name(leaving[old], unmatched_new, previous_units, history)
         moves += [(old, unit.name) for unit in matches]
 
+    # 3. Reject the matches that are ambiguous or cannot be applied.
     problems = Problems()
     for old, name in moves:
         problem = _ambiguity(old, name, moves, state.environment)
@@ -343,9 +345,12 @@ def is_replaceable(desired: DesiredUnit, observed: ObservedUnit | None) -> bool:
 def with_replaced_attempts(moved: StateSnapshot, target: StateSnapshot, units: Iterable[str]) -> StateSnapshot:
     """Keep the attempts and failures of the records that a rename replaces. `units` are the new names.
 
-    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added. `target` is the state
-    with that failed `store`. `moved` is the state after the rename, in which the record of `db` has replaced it. The
-    result keeps the failed attempt, unless it had the same inputs as `db`.
+    Suppose that `db` is renamed to `store`, which fails as a new unit until `movedFrom` is added:
+
+    * `target` is the state before the rename is applied, in which `store` has the record of that failure.
+    * `moved` is the state after the rename, in which `store` has the record of `db` instead.
+
+    The result is `moved` with the failed attempt added to `store`, unless that attempt had the same inputs as `db`.
     """
     desired = dict(moved.desired)
     observed = dict(moved.observed)
@@ -451,7 +456,10 @@ def _documents_with_dead_runs(
 def _stored_names_of_dead_runs(
     state: StateSnapshot, dead: Iterable[str], desired: Mapping[str, DesiredUnit]
 ) -> dict[str, str | None]:
-    """Map each unit's name in a dead run to its name in nyl's state. The two differ if that run renamed the unit."""
+    """Map each unit's name in a dead run to its name in nyl's state: `{"store": "db"}` if that run renamed `db`.
+
+    `state.runs` has the names that the runs used, and `desired` has the stored names. The units' uids connect the two.
+    """
     name_by_uid = {doc.unit.uid: name for name, doc in desired.items()}
     return {name: name_by_uid.get(doc.unit.uid) for run in dead for name, doc in state.runs[run].desired.items()}
 

@@ -280,7 +280,7 @@ def _replace_spans(text: str, kind: str, replace: Callable[[str], str]) -> str:
     parts = []
     position = 0
     for span in scan_spans(masked):
-        # A block scalar's span starts with its header, which may have a comment, as in `script: |  # comment`.
+        # Only the first line of a block scalar can have a comment, as in `script: |  # comment`, so only it is passed.
         if span.kind == kind or (span.kind == "block" and kind == "comment"):
             first_line = text[span.start : span.end].partition("\n")[0]
             parts += [text[position : span.start], replace(first_line)]

@@ -82,7 +82,8 @@ def current_tree(
 
     1. The index names this unit and target: return the tree.
     2. The unit has never published a tree: return `Removed()`, because there is nothing to remove.
-    3. The index was deleted: see `_outcome_without_index`, which `started` is for.
+    3. The index was deleted: return `Failed` if its files remain, or else `Removed`. That teardown is complete only
+       if it has `started` by removing the Argo CD Applications, or does not need to remove them.
     4. The index names this target and no unit: return the tree, unless `source` shows that another project pushed it.
     5. The tree belongs to another unit, target or project: return `Failed`.
 

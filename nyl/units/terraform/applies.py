@@ -286,6 +286,7 @@ def apply_and_claim(workdir: Workdir, plan: SavedPlan, version: str) -> Applied:
     if plan.is_empty:
         return Applied(messages, keeps_outputs=True, keeps_resources=True, removes_output=False)
     # Compare actual outputs, not planned ones: an unknown value often stays, and old providers may change a known one.
+    # `new_state` has no outputs if it was only predicted or could not be read.
     outputs = outputs_of(new_state) if "outputs" in new_state else messages.all_outputs
     return Applied(
         messages,

@@ -237,6 +237,7 @@ class Scope:
             if included is False:
                 continue
             result_key = self.evaluate(map_key[0], inner) if map_key else ANY
+            # The entry is certain to exist only if its condition, its key and the collection are all known.
             is_certain = included is True and is_known(str(key)) and not isinstance(collection, Choice)
             if not is_certain:
                 result_key = Choice(options(result_key))  # `make_map` treats such a key as one that may be absent
