@@ -152,7 +152,7 @@ class ForeignDependents:
             # A producer whose state cannot be read may still exist.
             if isinstance(self._project_states.non_previews.get(producer.environment), NylError):
                 found.append(f"{producer.environment}/{producer.unit}")
-            found += self._recorded_producers(self.identify(producer), consumer_commits)
+            found += self._protected_addresses(self.identify(producer), consumer_commits)
         return tuple(dict.fromkeys(found))
 
     def identify(self, producer: Producer) -> Producer:
@@ -173,7 +173,7 @@ class ForeignDependents:
                     return replace(producer, uid=former.unit.uid)
         return producer
 
-    def _recorded_producers(self, producer: Producer, consumer_commits: Set[str]) -> Iterator[str]:
+    def _protected_addresses(self, producer: Producer, consumer_commits: Set[str]) -> Iterator[str]:
         """Yield a producer's present `environment/unit` in other environments, unless it is gone or has Retain."""
         # The producer may have been renamed or moved since, so every environment is searched.
         for environment, lookup in self._name_lookups.items():
@@ -330,11 +330,11 @@ def _resource_readers(prepared: PreparedEnvironment, resources: set[str]) -> Ite
 
 
 def _directory_readers(workspace: Workspace, prepared: PreparedEnvironment, document: DesiredUnit) -> list[Dependent]:
-    named = {name: unit.rendered.spec.get(DEPENDENCY_DIRECTORIES, ()) for name, unit in prepared.units.items()}
-    if not any(named.values()):
+    by_reader = {name: unit.rendered.spec.get(DEPENDENCY_DIRECTORIES, ()) for name, unit in prepared.units.items()}
+    if not any(by_reader.values()):
         return []
     directory = _resolved_directory(document, workspace, prepared.source.commit)
-    return [Dependent(name, directory=directory) for name, directories in named.items() if directory in directories]
+    return [Dependent(name, directory=directory) for name, directories in by_reader.items() if directory in directories]
 
 
 def with_readers(users: Iterable[Dependent], readers: Iterable[Dependent]) -> tuple[Dependent, ...]:
