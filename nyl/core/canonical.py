@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any, NoReturn
 
 _EXACT = 2**53 - 1
+"""The largest integer that RFC 8785, whose numbers are doubles, supports."""
 
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}").fullmatch
 _ENCODE = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
@@ -19,7 +20,7 @@ def canonical_json(value: Any) -> bytes:
     Raises ValueError for NaN, infinities, lone surrogates, non-string keys and unsupported types.
     """
     if _is_simple(value):
-        # The C encoder writes the same bytes where neither floats nor the order of UTF-16 units matter.
+        # Without floats and non-ASCII keys, which RFC 8785 formats and sorts differently, `json` writes the same bytes.
         return _ENCODE(value).encode()
     return b"".join(_parts(value))
 

@@ -127,6 +127,7 @@ def commits_since(remote: RefStore, commit: str, tip: str) -> list[str]:
         graph = commit_graph(remote.repository, tip, commit)
         path = _path_back(graph, tip, commit)
         follows_first_parents = all(graph[child][:1] == (parent,) for child, parent in pairwise(path))
+        # A shallow clone may hide that a first parent contains `commit`, so any other path needs the full history.
         if follows_first_parents or not lacks_parents(remote.repository, graph):
             break
     return path[-2::-1]  # Reversed, and without `commit`.
@@ -260,6 +261,7 @@ def search_history(
     A shallow clone fetches commits without their files, in rounds. The known history of the tips and that of `commit`
     each have a *frontier*: the commits with a parent that is still unknown. Each round fetches behind both frontiers,
     until the tips reach `commit`, or until every path from the tips has ended or joined the ancestors of `commit`.
+    Knowing the ancestors of `commit` lets a negative search stop where the two histories meet, instead of at the root.
 
     `refs` are fetched if the remote rejects commit IDs. Raises NYL-REMOTE-UNAVAILABLE.
     """
@@ -269,7 +271,7 @@ def search_history(
     if not repository.is_shallow:
         return False
     tips = _peel_tags(repository, tips)
-    last_requested_frontier: dict[str, int] = {}  # The tips' frontier, if the previous round requested all of it.
+    last_requested_frontier: dict[str, int] = {}
     depths = chain(_DEPTHS, repeat(FULL_DEPTH))
     while True:
         # 1. Search the history that is known so far.
@@ -279,8 +281,8 @@ def search_history(
             return True
         commit_history = graph.ancestors([commit])
 
-        # 2. Find both frontiers. `cut_off` maps a history's frontier commits to their timestamps, and skips those in
-        # `excluded`. If a tip or `commit` is itself unknown, it belongs to the frontier with the timestamp 0.
+        # 2. Find both frontiers, each a mapping from commit to timestamp. A tip or `commit` that is still unknown
+        # belongs to its own frontier, with the timestamp 0.
         unknown_tips = {tip: 0 for tip in tips if tip not in graph and tip not in commit_history}
         tip_frontier = graph.cut_off(tip_history, excluded=commit_history) | unknown_tips
         if not tip_frontier:  # No unknown ancestor of the tips could lead to `commit`.
@@ -289,7 +291,8 @@ def search_history(
             return None
         commit_frontier = graph.cut_off(commit_history, excluded=tip_history) if commit in graph else {commit: 0}
 
-        # 3. Fetch behind the frontiers.
+        # 3. Fetch behind the frontiers. The outcome is FETCHED, MISSING if the remote lacks a requested commit, or
+        # REJECTED if it does not accept requests by commit ID.
         depth = next(depths)
         wanted = _newest(tip_frontier, commit_frontier, depth)
         outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
@@ -298,11 +301,13 @@ def search_history(
         if outcome is not CommitFetch.FETCHED and wanted != tip_frontier.keys():
             wanted = set(tip_frontier)
             outcome = remote.request_graph(wanted, _depth_for(wanted, depth))
-        # The remote has the tips' frontier, and so all of its ancestors. It lacks `commit`, which cannot be among them.
+        # If the request succeeds without `commit`, the remote lacks `commit`. So the tips cannot descend from it.
         if remote_may_lack_commit and outcome is CommitFetch.FETCHED:
             return False
         if outcome is CommitFetch.REJECTED and refs:
             remote.fetch_depth(FULL_DEPTH, *refs)
+
+        # 4. Let the next round detect a lack of progress, unless `_newest` has postponed part of the tips' frontier.
         requested_whole_frontier = wanted >= tip_frontier.keys()
         last_requested_frontier = tip_frontier if requested_whole_frontier else {}
 
@@ -557,9 +562,10 @@ def _is_local_ancestor(repository: Repository, commit: str, tips: Iterable[str])
 
 
 def _peel_tags(repository: Repository, tips: Collection[str]) -> list[str]:
-    """Replace the local annotated tags among `tips` with their commits."""
+    """Replace each annotated tag among `tips` with its commit. IDs that the clone lacks are returned unchanged."""
     commits = _rev_list(repository, tips, (), "--no-walk") if tips else []
-    tags_or_missing = set(tips).difference(commits)  # Tags, and objects that the clone lacks. The latter are kept.
+    tags_or_missing = set(tips).difference(commits)
+    # `--objects` also lists the tag objects themselves. The tips that it omits are not in the clone, and are kept.
     options = ("--no-walk", "--objects", "--no-object-names", "--filter=tree:0")
     local_objects = _rev_list(repository, tags_or_missing, (), *options) if tags_or_missing else []
     return [*commits, *tags_or_missing.difference(local_objects)]

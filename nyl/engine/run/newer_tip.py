@@ -9,13 +9,6 @@ NYL-SOURCE-SUPERSEDED before any unit starts:
    another way would be deployed in its first, rejected form.
 3. `_check_approvals` stops it if the tip adds or tightens the `approval` of a unit that it may run.
 
-The first two compare each unit with a later commit. Each *comparison* is stored in an `Execution`, which
-`undone_work` in `engine/rules/ancestry.py` reports in three cases:
-
-* The later commit no longer declares the unit.
-* `reverted` lists a file or field that the later commit has changed back.
-* The unit is as deployed in the later commit (`unchanged_at_tip`), but not in the source commit.
-
 If no newer commit undoes its work, the job continues, so that a busy branch still gets deployed. Two limits remain,
 which `reviews.py` applies:
 
@@ -24,10 +17,11 @@ which `reviews.py` applies:
 
 A script's plan lists no resources, so these limits do not stop a script from running.
 
-Commits are compared by a unit's *own inputs*: those that its producers do not supply. Here, a unit's *version* is its
-spec and files at one commit. Some units also have a *fingerprint*, a hash of further inputs that requires running the
-command in `spec.fingerprint` or rendering manifests. It may depend on any file. A *digest* hashes all own inputs,
-including the fingerprint.
+Commits are compared by a unit's *own inputs*: those that its producers do not supply. For most units, these are the
+spec and files, which this module calls the unit's *version* at a commit.
+
+Some units also have a *fingerprint*: a hash that comes from running `spec.fingerprint` or from rendering manifests.
+Any file may affect it, so these units are also compared by their *digest*, which covers the fingerprint as well.
 """
 
 from collections.abc import Callable, Mapping
@@ -82,7 +76,7 @@ def check_tip(
     """Return the newer tip if a run with work is behind it. Raises NYL-SOURCE-SUPERSEDED.
 
     `own` evaluates the units' inputs at the source commit. `resolver` has the status of the declared units, and
-    `lifecycle` has the leaving ones. `slots` are the checkouts in which fingerprint commands run.
+    `lifecycle` has the removed ones. `slots` are the checkouts in which fingerprint commands run.
 
     `only` is None for a full run. With --unit, it lists the units to execute, and the run deletes none. An empty set
     means that the run only deletes.
@@ -149,8 +143,8 @@ class NewerTip:
     def check(self, executions: list[str], deletions: Mapping[str, DesiredUnit], teardowns: list[DesiredUnit]) -> None:
         """Raise NYL-SOURCE-SUPERSEDED if the tip undoes any of this work, or a commit before it has reverted any.
 
-        `executions` names the units that may run. `deletions` has the leaving units, and `teardowns` those of them
-        whose resources would be destroyed. An invalid tip alone raises nothing, and only limits the run.
+        `executions` names the units that may run. `deletions` has the units that the run would remove, and `teardowns`
+        those of them whose resources it would destroy. An invalid tip alone raises nothing, and only limits the run.
         """
         deletion_kinds = {name: (document.unit.api_version, document.unit.kind) for name, document in deletions.items()}
         self._check_work_is_wanted(executions, deletion_kinds, teardowns)
@@ -267,7 +261,12 @@ class NewerTip:
         renamed_since_source = former_names - _former_names(self._own.prepared)
         return TipUnits(kinds, renamed_since_source)
 
-    # Comparing one unit with a later commit
+    # Comparing one unit with a later commit. Each comparison is an `Execution`, from which `undone_work` reports:
+    #
+    #   "no longer declares db"                    if the later commit lacks `db`, or gives it another kind
+    #   "reverts the change to db (spec.size)"     if `reverted` lists that field
+    #   "reverts the change to db"                 if `db` matches its receipt in the later commit (`unchanged_at_tip`),
+    #                                              but not in the source commit (`unchanged_at_source`)
 
     def _compare_with_receipt(self, name: str, later: OwnInputs | None) -> Execution:
         """Compare a unit's receipt with the source commit and with a later commit.
@@ -420,7 +419,7 @@ class NewerTip:
         """Return whether the edits between two commits can concern a unit."""
         if not self._has_fingerprint(name):
             return True
-        # Otherwise the revert of any file, such as a README, would stop the job.
+        # A fingerprint may read any file. Without this test, reverting an edit of the README would stop the job.
         return self._fingerprinted_digest(before, name) != self._fingerprinted_digest(after, name)
 
     def _version_with_possible_inputs(self, name: str, commit: str) -> UnitVersion:
@@ -453,7 +452,7 @@ class NewerTip:
         if name not in source.prepared.units or name not in tip.prepared.units:
             return True
         unit = source.prepared.units[name]
-        # A fingerprint needs its producers' values. Use those of the unit's last execution for both commits.
+        # A fingerprint can depend on the producers' outputs. Use those of the last execution for both commits.
         values = None
         if source.has_fingerprint(unit):
             # The ledger has only this environment's state, where a unit of the same name would have the wrong values.
@@ -522,7 +521,7 @@ class NewerTip:
 
 
 def _complete_revert(kind: Kind) -> Execution:
-    """Return a comparison that reads "reverts the change to <unit>", for a revert whose files are unknown."""
+    """Describe a revert whose files are unknown. These flags make `undone_work` report it without naming any."""
     return Execution(kind, unchanged_at_source=False, unchanged_at_tip=True)
 
 

@@ -369,7 +369,7 @@ def _mistyped_policies(files: ResourceFiles) -> Iterator[NylError]:
     Other such resources are skipped with a warning, but without its Policy, every plan would pass.
     """
     for document in files.unreadable(foreign=False):
-        # The Kubernetes scheduler has a Policy with `apiVersion: v1`.
+        # A Policy with `apiVersion: v1` is not a typo: the Kubernetes scheduler has such a kind.
         if "policy" in map(str.lower, document.kinds) and document.api_versions != ("v1",):
             message = f"{document.location}: this Policy cannot be read: {document.problem}."
             yield NylError(Code.RESOURCE_INVALID, message, document.fix, location=document.location)

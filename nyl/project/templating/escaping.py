@@ -12,6 +12,9 @@ Some values become text before they are printed: if `x` is None, `{{ 'v' ~ x }}`
 value when it is converted, and attaches it as a *part* to a printed string that contains its text. `Insertion` then
 reports the part, here as "null is inserted into a string".
 
+`| to_yaml` returns a `YamlText`, a string that keeps the original data in `value`. `| native` returns its subclass
+`NativeText`, which also replaces the quotes around it: `a: '{{ [1, 2] | native }}'` gives `a: [1, 2]`.
+
 *Plain* scalars have no quotes, *block* scalars start with `|` or `>`, and *flow* style is inside `[...]` or `{...}`.
 """
 
@@ -114,7 +117,11 @@ class Printer:
 
     @pass_context  # prevents evaluation at compile time
     def _print(self, _: Any, value: Any, expression_origin: int, literals: tuple[Any, ...]) -> str:
-        """Return the draft's text for a `{{ ... }}`: the value itself if that is safe, or else a placeholder."""
+        """Return the draft's text for a `{{ ... }}`: the value itself if that is safe, or else a placeholder.
+
+        For example, a variable with the value 8080 or "web" is safe. A list or "build #42" is not, and neither is the
+        string "true", which would become a boolean. `literals` are the constants in the expression.
+        """
         value = plain_data(self._environment.check_printable(value))
         text = str(value)
         if type(value) in (int, float):
@@ -123,6 +130,7 @@ class Printer:
             # The result of `to_yaml` or `native` counts as COMPUTED, because `Insertion` still has to lay it out.
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=()))
         if not isinstance(value, str):
+            # None, a boolean or a collection. It is its own part, which is reported if it ends up inside a string.
             return self._placeholder(Printed(value, text, TextOrigin.COMPUTED, parts=(value,)))
 
         origin = TextOrigin(expression_origin)
@@ -156,7 +164,7 @@ class Printer:
         return indentation + self._placeholder(Printed(printed.value, content, printed.origin, printed.parts))
 
     def _placeholder(self, printed: Printed) -> str:
-        self._environment.allocate(printed.text)
+        self._environment.allocate(printed.text)  # counts towards the template's memory limit
         self.printed.append(printed)
         return f"{PLACEHOLDER}nyl{len(self.printed) - 1}{PLACEHOLDER}"
 
@@ -164,7 +172,7 @@ class Printer:
     def _capture(self, _: Any, value: Any, origin: int, literals: tuple[Any, ...]) -> Any:
         """Print a value in a macro or another capturing block. A string cannot be escaped here, only recorded."""
         value = plain_data(self._environment.check_printable(value))
-        if value is None or isinstance(value, list | dict):
+        if value is None or isinstance(value, list | dict):  # `flow_text` writes JSON, such as `null` for None
             return str(value) if _prints_as_yaml(value) else flow_text(value)
         is_data = origin == TextOrigin.DATA and value not in literals
         if isinstance(value, str) and is_data and _FRAGILE.search(value):
@@ -178,6 +186,7 @@ class Printer:
         # `| string` on a collection explicitly requests that notation.
         if isinstance(value, bool | None) or (isinstance(value, list | tuple | dict) and function != "string"):
             self._environment.check_printable(value)
+            # Record a list's items as well as the list, because `[1, None] | join` prints only the items.
             for part in (*value, value) if isinstance(value, list | tuple) else (value,):
                 if part is None or isinstance(part, bool | list | dict):
                     self._recent_parts.append((str(part), part))
@@ -304,12 +313,13 @@ class Insertion:
     def _plain_string(self, span: Span, source: str, values: list[Printed], text: str, prefix: str) -> str:
         """Return `text`, the scalar with its values filled in. Add quotes if YAML would truncate or reject it."""
         has_data = any(value.origin is TextOrigin.DATA for value in values)
-        events = _parse_in_position(text, span, prefix)
-        parsed_string = _plain_scalar_value(events)
+        events = _parse_in_position(text, span, prefix)  # empty if the text is invalid YAML
+        parsed_string = _plain_scalar_value(events)  # None unless YAML reads one plain scalar
         self._check_parts(source, may_be_yaml=parsed_string is None)
         if any(value.origin is TextOrigin.YAML for value in values):
             return text
 
+        # Compare what YAML reads with the intended string. If they agree, only its type or its padding can be wrong.
         intended = self._fill(_parse_scalar(f"- {source}") or source)
         if parsed_string == intended:
             return self._check_type(text, span) if has_data else text
@@ -321,8 +331,8 @@ class Insertion:
         is_altered = parsed_string is not None  # as in `build #42`
         is_invalid_data = has_data and not events  # as in `*.example`
         if (is_altered or is_invalid_data) and not _may_be_structure(text, span, prefix, has_data=has_data):
-            return flow_text(intended)
-        if has_data:
+            return flow_text(intended)  # in double quotes
+        if has_data:  # as in `[a, b]`, which may be intended as a list
             self._warn("an inserted string is parsed as YAML")
         return text
 
@@ -372,6 +382,7 @@ class Insertion:
             self.problems.append(ValueProblem(line, reason, fix, is_error=not is_valid))
 
     def _fill(self, source: str) -> str:
+        """Replace the placeholders with their values' text, without any escaping."""
         return PLACEHOLDERS.sub(lambda match: self._printed[int(match[1])].text, source)
 
     def _warn(self, reason: str) -> None:

@@ -5,7 +5,7 @@
     checkpoint    adds the start record of `db` to the run ref
     checkpoint    adds the result of `db`
     commit        adds the transition commit to the state refs, the desired and observed refs that store nyl's state
-    release       deletes the lease and the run's refs
+    release       deletes the lease, the run's refs, and those of the dead runs that it has imported (*consumed*)
 
 `commit` also marks the lease "landed": the run's changes are in the state, so the lease no longer blocks other runs.
 A run that cannot commit calls `cancel`, which leaves its results on the run ref for the next run to import.
@@ -61,8 +61,8 @@ _TransitionAttempt = Callable[[TransitionPush, RefTips], tuple[Position, PushRes
 class Session:
     """The holder of an environment's lease. Not thread-safe.
 
-    During an outage, a call retries for the request's `retry_timeout` and keeps a local copy of the results. It can
-    also be repeated after it has failed, because a push whose response was lost is recognised.
+    During an outage, a call retries for the request's `retry_timeout` and keeps a local copy of the results. A call
+    that has failed can be repeated, because a push whose response was lost is recognised.
     """
 
     def __init__(
@@ -84,8 +84,9 @@ class Session:
         self._own_refs = OwnRefs(access, request, grant, snapshot)
         """What the run knows about its lease ref, run ref and signals ref.
 
-        Its `position` has their last known commits, with the lease and the run record that they contain. Its `pending`
-        has the results that are not yet pushed, and its `holds` the holds read so far, both by unit.
+        position    the refs' last known commits, with the lease and the run record that they contain
+        pending     the results that are not yet pushed, by unit
+        holds       the holds read so far, by unit
         """
         self._lease_release = LeaseRelease(access, self._own_refs, grant)
         """Makes the push that releases the lease. The session sets these fields, which decide what that push does:
@@ -130,22 +131,22 @@ class Session:
         outage = self._outage
         own_refs.pending.update(batch.checkpoints)
         # The `starting` units wait for this push, and the `withdrawn` ones have a start record but will never start.
-        # A local copy of the run must not list either as started, even if a failed push has recorded that.
+        # Neither has started, so a local copy of the run must not list them as started, even if the run ref does.
         own_refs.unstarted |= batch.withdrawn.union(batch.starting)
         if outage.error is not None:  # an earlier call failed, and no push has succeeded since
             self._save_locally(RunState.RUNNING)
             # CI kills a cancelled job within seconds, so leave the one remaining push to `cancel`.
-            if self._request.given_up():
+            if self._request.given_up():  # the run was cancelled
                 raise outage.error
         push_checkpoint = partial(self._checkpoint_or_save, batch, began=self._access.clock.monotonic())
 
         def save_new_results() -> None:
-            """Between retries, add the results of the units that have finished since the batch was built."""
+            """While `retry` waits, add the results of the units that have finished since the batch was built."""
             if finished_during_outage := batch.later():
                 own_refs.pending.update(finished_during_outage)
                 self._save_locally(RunState.RUNNING)
 
-        # Git hosts report some internal errors as rejections, so retry those too if there are results to push.
+        # Git hosts report some internal errors as rejections, so retry `rejections` too if there are results to push.
         outage.retry(push_checkpoint, rejections=bool(own_refs.pending), idle=save_new_results)
         self._end_outage()
         return dict(own_refs.holds)
@@ -190,7 +191,7 @@ class Session:
             check_refusals(self._access, unexplained_failures, response)
         raise contended(self._access.refs, _CHECKPOINT_TRIES)
 
-    # Transitions. `commit`, `amend` and `conclude` differ in what their push does to the lease.
+    # Transitions. `commit` marks the lease landed, `amend` keeps it unchanged, and `conclude` deletes it.
 
     def commit(
         self, transition: Transition, archive: tuple[str, ...] = (), results: Mapping[str, Checkpoint] | None = None
@@ -208,7 +209,7 @@ class Session:
         transition_push = TransitionPush(
             self._access, self._own_refs.committer, self._with_project_location(transition), self.snapshot, archive
         )
-        # A run commits again if a hold prevents its release. The release then deletes the refs of both transitions.
+        # A run commits again if a hold prevents its release. The release then deletes what both transitions consumed.
         earlier_deletions = self._lease_release.consumed
         self._lease_release.consumed = earlier_deletions | self._dead_refs_to_delete(transition.consumes)
         try:
@@ -257,8 +258,8 @@ class Session:
 
     def _dead_refs_to_delete(self, consumption: Consumption) -> Consumed:
         """Look up the refs of the dead runs that a transition lists by ID, with the commits expected on them."""
-        # The result also has the signals ref of each dead run that left only holds. A command that imports no dead runs
-        # does not apply those holds, so it omits them here, and their refs remain.
+        # `Consumed.of` also adds the signals ref of each dead run that left only holds. A command that imports no dead
+        # runs does not apply those holds, so hide them from `Consumed.of` to keep their refs.
         grant = self._grant if self._request.imports else replace(self._grant, holds={})
         return Consumed.of(grant, consumption)
 
@@ -274,8 +275,7 @@ class Session:
                 self.abandon()  # cancels the run, which leaves its results for the next one
             raise
         self._end_outage()
-        # `on_snapshot` is a callback that receives each new version of the state.
-        self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))
+        self._access.on_snapshot(transition_push.transition.desired_state(self.snapshot))  # a listener for new states
         return state_commits
 
     def _attempt_until_confirmed(self, transition_push: TransitionPush, attempt: _TransitionAttempt) -> Landed:
@@ -311,7 +311,7 @@ class Session:
 
     def _note_transition_pushed(self, transition_push: TransitionPush, new_position: Position) -> Landed:
         """Update the session after the remote has accepted a transition."""
-        # Set `position` and empty `pending`. Unlike a checkpoint, this push `recorded` nothing for a later import.
+        # Set `position` and empty `pending`. Unlike a checkpoint, this push leaves nothing for a later run to import.
         self._own_refs.adopt(new_position, recorded=False)
         self._lease_release.landed = True
         self._lease_release.reported = dict(self._own_refs.holds)  # `cancel` keeps any later hold for the next run
@@ -329,12 +329,12 @@ class Session:
         If this run dies before `release` deletes those refs, the list keeps the next run from importing them again.
         """
         imported = self._lease_release.consumed
-        # The checkpoints of a `retired` run are kept after its import, because an uncertain unit may need them.
+        # `retired` lists the imported runs whose checkpoints are kept, because an uncertain unit may need them.
         runs_kept_for_recover = tuple(sorted(imported.retired))
         signals_refs_read = {**imported.signals, **self._own_refs.received}  # the dead runs' and this run's
         return replace(
             successor(self.lease, LeaseState.LANDED),
-            taken_over=(),  # the transition records any `nyl lease break`
+            taken_over=(),  # the `nyl lease break` events that are not in the state yet; the transition records them
             consumed=imported.runs,
             retired=runs_kept_for_recover,
             received=signals_refs_read,
@@ -417,8 +417,8 @@ class Session:
         if lease_release.done:
             return Released()
         if lease_release.landed:
-            # The results are in the state, so delete the lease and the refs. The signals ref stays if the run has read
-            # a hold since the transition. This is not `Session.abandon`, and it raises errors.
+            # The results are already in the state, so `LeaseRelease.abandon` deletes the lease and the run's refs. It
+            # keeps only a signals ref with a hold that was read after the transition.
             return lease_release.abandon()
         lease_release.consumed = Consumed()  # no import was recorded, so the dead runs' refs must stay
         if self._outage.error is not None:  # the process may be killed while it waits for the remote
@@ -445,7 +445,7 @@ class Session:
         return self._lease_release.finish()  # releases the lease, and keeps the run ref and any holds
 
     def abandon(self) -> None:
-        """Cancel and ignore failures, so that the caller can report its original error."""
+        """Call `cancel` and ignore its failure, so that the caller can report its original error."""
         try:
             self.cancel()
         except NylError:
@@ -503,8 +503,8 @@ def open_session(
 def snapshot_of(access: StateAccess, grant: Grant, tips: RefTips) -> StateSnapshot:
     """Return the fetched state with the holder's lease, dead runs and holds."""
     run_id = grant.position.run.run
-    # If the state is missing, the error depends on whether it ever existed, which a lease or run ref suggests.
-    # `own_run` excludes the refs that this run has just created. They do count if it replaced an earlier lease.
+    # If the state is missing, the error depends on whether it ever existed. A lease or run ref suggests that it did.
+    # This run's new refs prove nothing, so `own_run` excludes them, unless the run replaced an earlier lease.
     found_lease_free = grant.replaced is None
     snapshot = replace(
         access.state(tips, own_run=run_id if found_lease_free else None),

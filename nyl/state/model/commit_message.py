@@ -86,7 +86,10 @@ def format_transition(headline: str, summary: Mapping[str, object], trailers: Ma
 
 
 def with_trailers(trailers: Mapping[str, str], read_desired: str, read_observed: str) -> dict[str, str]:
-    """Add the Nyl-Read-* trailers, the state commits that a run started from, before the closing trailers or last."""
+    """Add the Nyl-Read-* trailers, which name the state commits that a run started from.
+
+    They go before the first of Nyl-Runner, Nyl-Evaluated-At and Nyl-Version, or at the end if there is none.
+    """
     read = {READ_DESIRED: read_desired, READ_OBSERVED: read_observed}
     merged: dict[str, str] = {}
     for name, value in trailers.items():

@@ -94,7 +94,7 @@ class TransitionPush:
 
     @renamed(sighting="tips")  # the parameter's name in 0.1.0
     def reached(self, tips: RefTips) -> bool:
-        """Check whether the fetched state refs contain the commits of the last `write`, which must come first."""
+        """Check whether the fetched state refs contain the commits of the last `write`. Call `write` first."""
         return all(self._contains(tips.at(ref), commit) for ref, commit in self._written.items())
 
     @renamed(sighting="tips")

@@ -163,7 +163,7 @@ def shared_key_tag(unit: ResolvedUnit, context: ExecutionContext) -> str | None:
     tags = [name.sub("{environment}", tag) for tag in spec.tags]
     if tags == list(spec.tags):
         return None
-    return key_tag(context.key_with({"tags": tags}))
+    return key_tag(context.key_with({"tags": tags}))  # from the execution key that the unit would have with these tags
 
 
 def digest_tag(digest: str) -> str:
