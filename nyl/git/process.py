@@ -212,7 +212,10 @@ class Gateway(Struct, frozen=True):
 
 
 def gitpython_commands(run: Callable[..., object]) -> "Git":
-    """Return GitPython's command API, in which `git.fetch("origin")` calls `run("fetch", "origin")`. Raises OSError."""
+    """Return a GitPython object that only builds command lines, and passes them to `run`. Raises OSError.
+
+    For example, `git.fetch("origin", prune=True)` calls `run("fetch", "--prune", "origin")`.
+    """
     _import_gitpython()
     from git.cmd import Git
 

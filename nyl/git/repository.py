@@ -105,7 +105,7 @@ class Repository:
             raise _no_repository(start)
         gateway = replace(Gateway.from_environ(environ, calls), is_cancelled=is_cancelled)
         foreign = _foreign_root(start)
-        if foreign is not None:
+        if foreign is not None:  # Git would refuse a repository that another user owns, so mark this one as safe.
             gateway = gateway.with_config([("safe.directory", str(foreign))])
         return cls(_places(start, gateway), gateway, clock, on_wait)
 

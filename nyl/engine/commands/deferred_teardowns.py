@@ -24,7 +24,7 @@ _FAIL_FAST_RESULTS = frozenset({Result.FAILED, Result.UNCERTAIN, Result.AWAITING
 
 
 def first_pass(request: ReconcileRequest) -> ReconcileRequest:
-    """Remove --allow-dependents, which would tear down a producer before its consumers have run."""
+    """Leave --allow-dependents to the second pass. It would tear down a producer before its consumers have run."""
     return replace(request, deletions=replace(request.deletions, dependents=False))
 
 

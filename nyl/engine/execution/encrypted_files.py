@@ -7,9 +7,8 @@ or of `rsync --delete`. `guarded` watches whether any process opens such a file,
 * While the unit only plans, the files are readable, because Terraform's `try()` would hide a permission error.
 * Before the unit's first effect, they are *locked*: they lose all permissions.
 
-Permissions do not stop root. If nyl runs as root, it therefore deletes a script's files instead of locking them.
-Terraform's files remain even then, because an apply evaluates `fileexists` again. If a provisioner reads one, the unit
-fails after the apply.
+Root can read a locked file, so a Command that runs as root has the files deleted instead. A Terraform unit always keeps
+them, because an apply evaluates `fileexists` again. If a provisioner reads one as root, the unit fails after the apply.
 """
 
 from collections.abc import Callable, Mapping

@@ -7,10 +7,10 @@ the project's remote, such as that of a state, then brings them too. `workspace.
 results for all instances. Choose a method by how recent a ref's tip must be:
 
     known_tips      the tips that the clone has from earlier commands; does not fetch
-    presumed_tips   the same, but may guess which branch is the default; see `confirm_later`
+    presumed_tips   the same, but may guess which branch is the default
     fetched_tips    the tips that this command has fetched so far; does not fetch
     tips            fetches a ref, unless this command already has
-    current_tips    fetches a ref again, unless it was fetched with or after a given commit of nyl's state
+    current_tips    fetches a ref again if its tip may be older than nyl's state
     matching_tips   lists the remote's refs that match globs, without fetching their commits
 
 A "pattern" is a full ref, a glob such as `refs/heads/release/*`, or `HEAD` for the remote's default branch.
@@ -69,12 +69,14 @@ def own_remote(workspace: Workspace) -> Remote | EmbeddedRemote:
 class SourceRemote:
     """Resolves a repository's revisions and fetches missing commits.
 
-    The attribute `refs` is the object that lists and fetches the repository's refs. Its class depends on the case:
+    The attribute `refs` lists and fetches the repository's refs. The methods tell four cases apart by its class:
 
-        Remote              another repository, at `url`, which is fetched into a mirror
-          WatchingRemote    the project's remote, whose fetches include the watched refs
-        EmbeddedRemote      the project's own clone, if it has no remote
-          Offline           with --local, the refs that are already fetched from either kind of remote
+        WatchingRemote    the usual case: the project's remote, whose fetches include the watched refs
+        Remote            another repository, at `url`, which is fetched into a *mirror*, a bare copy in nyl's cache
+        EmbeddedRemote    the project has no remote, so the clone's own refs are read
+        Offline           the command has --local, so only the refs that are already fetched are read
+
+    A `WatchingRemote` is also a `Remote`, and an `Offline` is also an `EmbeddedRemote`.
     """
 
     def __init__(self, workspace: Workspace, url: str | None = None) -> None:
@@ -149,8 +151,8 @@ class SourceRemote:
         return next(existing, candidates[0])
 
     def pinned(self, commit: str, revision: str) -> str:
-        """Fetch and return the commit at which a branch or tag is pinned. Raises NYL-SOURCE-MISSING."""
-        # A pin is usually a few commits behind the checkout, and one fetch then connects it to its branch.
+        """Fetch and return `commit`, at which the branch or tag `revision` is pinned. Raises NYL-SOURCE-MISSING."""
+        # The commit is usually a little behind the checkout, and one fetch then connects it to the branch.
         fetch_nearby(self.refs, commit, self.known_tips(self._candidate_refs(revision)))
         if self.objects.resolve(commit) is None:
             self.tips(self.revision_ref(revision))
@@ -171,8 +173,8 @@ class SourceRemote:
             return
         wanted = self._workspace.watched_refs.wanted
         if not wanted and self.repository.is_shallow:
-            # The first fetch includes the checkout's branch. Otherwise, a commit between HEAD and that branch's tip
-            # could be fetched first, and without its history.
+            # On the first call, also watch the checkout's branch. If that branch has moved on, a commit between HEAD
+            # and its tip could otherwise be fetched before the branch, and would then arrive without its history.
             wanted.update((self.attached_branch or _DEFAULT_BRANCH, *self.branch_names))
         wanted.update(pattern for pattern in patterns if "*" not in pattern)
         if revision is not None:
@@ -200,8 +202,8 @@ class SourceRemote:
     def presumed_tips(self, patterns: Sequence[str]) -> list[str]:
         """Return `known_tips`. If there are none, guess that the default branch has a usual name, such as `main`.
 
-        CI checkouts do not record the default branch, and querying it takes a round trip. Only a shallow clone guesses,
-        and only in a command that checks its source commits again before it runs a unit; see `confirm_later`.
+        CI checkouts do not record the default branch, and querying it takes a round trip. The guess may be wrong, so it
+        is made only in a shallow clone, and only if the command checks its source commits again, as a reconcile does.
         """
         tips = self.known_tips(patterns)
         may_guess = self._workspace.watched_refs.confirms_sources and self.repository.is_shallow
@@ -211,10 +213,11 @@ class SourceRemote:
         return tips
 
     def confirm_later(self, environment: str, commit: str, revisions: Sequence[str], patterns: Sequence[str]) -> None:
-        """Schedule a second check of a commit that was found on `presumed_tips`, which a force push can outdate.
+        """Note that a source commit was accepted from `presumed_tips`, and must be checked again after the next fetch.
 
-        `confirm_reachable` later looks for the commit on the environment's protected refs, and on the branches or tags
-        in `revisions`. `patterns` has the refs of both groups, and is added to the next fetch for that check.
+        For example, the clone's `origin/main` contains the commit, but a force push has since removed it from `main`.
+        The later check, `sources.confirm_reachable`, then rejects it, unless it is on another protected ref or on a
+        branch or tag in `revisions`. `patterns` lists all these refs, and is added to the next fetch.
         """
         if not self.is_embedded:
             self._workspace.unconfirmed.setdefault(environment, set()).add((commit, tuple(revisions)))
@@ -238,9 +241,11 @@ class SourceRemote:
     def current_tips(self, *refs: str, as_of: str | None = None) -> list[str]:
         """Fetch these refs again and return their commits. With `is_embedded`, return their `known_tips` instead.
 
-        `as_of` is a commit of nyl's state. The fetch is skipped if every ref was fetched with or after that commit.
+        Suppose that `main` was fetched first, and nyl's state later. The state may then record a deployed commit that
+        is newer than the fetched tip. Pass the state's commit as `as_of` to fetch again only if that is possible: the
+        fetch is skipped if every ref was fetched together with that commit, or after it.
         """
-        fetched_with = self._workspace.watched_refs.fetched_with
+        fetched_with = self._workspace.watched_refs.fetched_with  # ref -> the commits that its tip is as recent as
         if self.is_embedded:
             tips = self.known_tips(refs)
         elif all(as_of in fetched_with.get(ref, ()) for ref in refs):
@@ -305,8 +310,8 @@ class SourceRemote:
     def default_pattern(self) -> str:
         """The pattern for the default branch: `HEAD`, which the remote resolves.
 
-        With `is_embedded`, it is a full ref. With --local, the default branch that `git clone` recorded comes first.
-        Otherwise, it is the first of init.defaultBranch, `main` and the current branch that exists.
+        If no remote can be asked (`is_embedded`), it is the full ref of the first of these that exists: the default
+        branch that `git clone` recorded (only with --local), init.defaultBranch, `main`, and the current branch.
         """
         if not self.is_embedded:
             return _DEFAULT_BRANCH

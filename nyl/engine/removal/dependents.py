@@ -2,12 +2,12 @@
 
 Suppose that `db` leaves `dev`. Its teardown waits or stops while one of these consumers uses it:
 
-* A unit of `dev` that was deployed with it. `recorded_needs` reads each unit's producers, its *needs*, from the state.
+* A unit of `dev` that was deployed with it. `recorded_needs` reads each unit's producers from the state.
 * A *reader* in `dev`, whose files in the source refer to the directory or the resources of `db`, as the `config_path`
   of a Terragrunt `dependency` does. `declared_readers` finds these.
 * A unit of another environment. `ForeignDependents` reads the other states and declarations.
 
-Each consumer is reported as a `Dependent`. Function and parameter names also call it a *user*.
+In the names below, *dependent* and *user* both mean a consumer, and a unit's *needs* are its producers.
 
 The state has two *documents* for each unit: the desired one, `document`, and the `observed` one. A consumer's documents
 list its producers, but `db` may have been renamed or moved to another environment since. A reference, such as
@@ -82,7 +82,7 @@ class ForeignDependents:
         self.environment = environment
         self.environments = environments
         self.is_dry_run = is_dry_run
-        self.is_preview = is_dry_run  # Only for callers of nyl 0.1.0. It is unrelated to preview environments.
+        self.is_preview = is_dry_run  # The name of `is_dry_run` in nyl 0.1.0. It is unrelated to `is_for_preview`.
 
     def __call__(self, unit: str) -> tuple[Dependent, ...]:
         """Return the unit's dependents in other environments.
@@ -102,10 +102,10 @@ class ForeignDependents:
         return with_readers(found, self._declared_readers(unit))
 
     def persistent_users(self, unit: str, kinds: RecordedKinds) -> Iterator[Dependent]:
-        """Yield a unit's *persistent* consumers in other environments: those with Retain, or tombstones with resources.
+        """Yield a unit's consumers in other environments that have Retain, or that are tombstones with resources.
 
-        The use can be indirect. Suppose that `prod/data` has `deletionPolicy: Retain` and depends on `prod/ready`, a
-        script that waits for `unit`. If `prod/ready` has neither Retain nor a teardown, this yields `prod/data` for it.
+        Suppose that `prod/data` has `deletionPolicy: Retain` and depends on `prod/ready`, a script that waits for
+        `unit`. If the script has neither Retain nor a teardown, `prod/data` counts as a consumer of `unit` too.
         """
         for environment, lookup in self._name_lookups.items():
             if environment == self.environment:
@@ -126,7 +126,7 @@ class ForeignDependents:
 
     @property
     def is_for_preview(self) -> bool:
-        """Whether `environment` is a preview, which no other one can use. `self.is_preview` means a dry run."""
+        """Whether `environment` is a preview environment. No other environment can use a preview's units."""
         return self.environment in self.environments and self.environments[self.environment].is_preview
 
     def remains(self, user: Dependent) -> bool:
@@ -210,8 +210,8 @@ class ForeignDependents:
         directory = _resolved_directory(document, workspace, commit)
         for other in others:
             for reader in edges.readers(other, directory):
-                # If nyl has matched the directory to `unit`, it lists that unit in `reader.derived`, and a deployment
-                # records the dependency. Skip such a reader, because `_consumers_in` finds it in its state.
+                # `reader.derived` lists the producers that nyl has identified from the reader's directory references.
+                # A deployment records them in the state, where `_consumers_in` finds them, so skip such a reader here.
                 is_matched_to_unit = UnitAddress(unit, self.environment) in reader.derived
                 if not is_matched_to_unit:
                     yield Dependent(reader.name, other.name, directory=directory)
@@ -390,11 +390,11 @@ def _references_to(
 ) -> tuple[str, ...]:
     """Return the units in another environment's `state` that may use `unit` of `environment`.
 
-    `state` has the consumers. `names` indexes the state of `environment`, which has the unit's directory, resources and
-    former names. Without `names`, only a dependency on the unit's present name counts.
+    For `dev/db` and the state of `prod`, these are the units of `prod` that depend on `db`, or refer to its directory
+    or resources. `names` wraps the state of `dev`, which has that directory, those resources and the former names of
+    `db`. Without `names`, only a dependency on the name `dev/db` counts.
     """
-    # Code written for nyl 0.1.0 imports this function as `references_to`. It passes the state of `environment` as
-    # `producer` instead of `names`.
+    # `producer` is only for code written for nyl 0.1.0, which passes the state of `environment` instead of `names`.
     if names is None and producer is not None:
         names = RecordedNames(producer)
     directory: str | None = None
@@ -456,7 +456,7 @@ def _deployed_commits(document: DesiredUnit, observed: ObservedUnit | None) -> s
 
 
 def _deployed_versions(document: DesiredUnit, observed: ObservedUnit | None) -> tuple[DesiredUnit, ...]:
-    """Return a unit's newest document and its last success. After a failed change, resources of both may exist."""
+    """Return a unit's newest document and its last successful one. After a failure, resources of both may exist."""
     return document, last_success(document, observed) or document
 
 

@@ -13,9 +13,8 @@ A unit's driver reports its results, except for the *external* ones, which `nyl 
 The module has four parts:
 
 1. `UnitAttestations` and `merge_results` compute the documents to store.
-2. `unit_attestation_reports` and `environment_attestation_reports` turn stored documents into statuses. The first
-   builds on `attestation_reports` (a result, or pending), `document_reports` (adds the dependency that outdated a
-   pass) and `declared_statuses` (takes the names from the unit's spec).
+2. `unit_attestation_reports` and `environment_attestation_reports` turn stored documents into *reports*, each with a
+   status such as "`qa` is pending because `web` ran after its pass". The functions between them are their steps.
 3. `retest_step` and its neighbours word the advice for a failed or pending attestation.
 4. `settle` and `needs_write` maintain the environment's record, which promotions read.
 """
@@ -51,6 +50,7 @@ from nyl.state.model.documents import Data, DesiredUnit, EnvironmentRecord, Obse
 from nyl.state.model.snapshot import StateSnapshot
 
 _STORED_RANK = -1
+"""The rank of a receipt that the state already has. Every new receipt ranks higher."""
 
 
 class Dependencies(Struct, frozen=True):
@@ -59,7 +59,7 @@ class Dependencies(Struct, frozen=True):
     units: Collection[str] = ()
     """Its direct dependencies in the same environment."""
     foreign_runs: Mapping[str, str] = {}
-    """The run that last executed each dependency in another environment, such as `{"infra/net": RUN}`.
+    """The run that last executed each *foreign* dependency, which is in another environment: `{"infra/net": RUN}`.
 
     This includes the units that `net` depends on in `infra`.
     """
@@ -71,8 +71,14 @@ class UnitAttestations(Struct, frozen=True):
     """Derives the attestations that apply once `checkpoints` are recorded in `snapshot`.
 
     `snapshot` is nyl's stored state. A pass describes the system that was tested, so it is removed when a direct or
-    indirect dependency executes later. A `fail` remains until the test is repeated. `_rank` orders the executions
-    without relying on the runners' clocks.
+    indirect dependency executes later. A `fail` remains until the test is repeated.
+
+    "Later" does not rely on the runners' clocks:
+
+    * Within the environment, each receipt has a *rank*. The stored receipts come first, then those of each dead run,
+      then those of this run. `web` outdates the pass of `smoke` if its receipt has a higher rank.
+    * For a dependency in another environment, the document lists the runs that it already knows in `foreign_runs`. If
+      the dependency's latest run is neither there nor in the unit's receipt, it outdates the pass.
     """
 
     snapshot: StateSnapshot
@@ -136,7 +142,7 @@ class UnitAttestations(Struct, frozen=True):
         return _outdated(document, dependency) if dependency else document
 
     def later_dependency(self, unit: str) -> str | None:
-        """Return the nearest dependency that ran after a unit, unless the stored document already reflects that."""
+        """Return the nearest dependency whose new execution outdates a unit's pass, or None."""
         later = [name for name in self._unit_and_dependencies(unit) if self._ran_after(name, unit)]
         document = self._latest_document(unit)
         if document and not self._ran_in_this_run(unit):
@@ -168,7 +174,7 @@ class UnitAttestations(Struct, frozen=True):
         return self.declared.get(unit) or Dependencies(_recorded_dependencies(self.snapshot.desired.get(unit)))
 
     def _rank(self, unit: str) -> int:
-        """Return a higher number for a later receipt: the stored ones, then those of each dead run, then this run's."""
+        """Return the rank of a unit's latest receipt: -1 if it is stored, up to `len(dead_runs)` for this run."""
         subject = receipt_subject(self._observed(unit))
         stored = self.restored.get(unit) or self.snapshot.observed.get(unit)
         if subject is None or subject == receipt_subject(stored):
@@ -265,7 +271,7 @@ def may_verify(kind: str, spec: Data) -> bool:
 def document_reports(
     names: Iterable[str], document: Attestations | None, external: Collection[str] = ()
 ) -> tuple[AttestationReport, ...]:
-    """Return the status of each name in a stored document, with the dependency that made a pass pending."""
+    """Like `attestation_reports`, but for a stored document. An outdated pass names the dependency that ran later."""
     results, outdated = (document.results, document.outdated) if document else ({}, {})
     reports: list[AttestationReport] = []
     for report in attestation_reports(names, results, external):

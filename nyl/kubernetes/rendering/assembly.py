@@ -158,6 +158,7 @@ class TreeAssembly(Struct, frozen=True):
     def _generate_objects(self, problems: Problems) -> Iterator[tuple[str, Manifest]]:
         """Yield the generated Namespaces and catalog objects with their paths."""
         has_previews = any(target.is_template for target in self.plan.session.declarations.targets.values())
+        # With the name `dev`, a fix writes `shop-dev` as `shop-{{ target.metadata.name }}`, which previews match too.
         name_for_fixes = self.plan.target.name if has_previews else None
         try:
             managed = managed_namespaces(self.users(), self.plan.groups, name_for_fixes)

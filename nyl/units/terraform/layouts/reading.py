@@ -58,7 +58,8 @@ def read_root(tree: SourceTree, directory: str) -> RootFacts:
 def read_layout(tree: SourceTree, roles: Mapping[str, Role], roots: Sequence[RootFacts]) -> Layout:
     """Read the argument files and Atlantis projects. `roles` has every module directory, including child modules.
 
-    A module without a project gets the question in `Layout.unlisted`, if any, and its unit is generated as disabled.
+    `Layout.unlisted` is a warning such as "Is the module still deployed?". If it is set, each module without an
+    Atlantis project gets that warning, and its unit is generated as disabled.
     """
     names_by_path = {path: _names_set_by(tree, path) for path in source_files(tree) if _may_be_argument_file(path)}
     files = _argument_files(tree, roles, roots, names_by_path)
