@@ -187,14 +187,16 @@ class RenderedUnit(Struct, frozen=True):
     """The last name in `spec.movedFrom`, which lists the unit's former names."""
 
     # The remaining fields are empty after rendering. The engine sets them when it analyzes the unit's files.
-    # A Terragrunt `dependency` block makes its producer `derived`. A `terraform_remote_state` block makes its producer
-    # `followed`, unless `dependsOn` sets `rerun` for it, and also `inferred` unless the unit already depends on it.
     derived: tuple[UnitAddress, ...] = ()
-    """The producers that the unit's files require by directory, with addresses relative to its environment."""
-    followed: tuple[UnitAddress, ...] = ()
-    """The producers whose resources the unit reads.
+    """The producers that the unit's files require by directory, as in a Terragrunt `dependency` block.
 
-    The unit runs again after one of them has run, although they are not part of its execution key.
+    The addresses are relative to the unit's environment.
+    """
+    followed: tuple[UnitAddress, ...] = ()
+    """The producers whose resources the unit reads, as in a `terraform_remote_state` block.
+
+    The unit runs again after one of them has run, although they are not part of its execution key. A producer is left
+    out if `dependsOn` sets `rerun` for it.
     """
     inferred: tuple[UnitAddress, ...] = ()
     """The `followed` producers that are not already dependencies, as through `dependsOn` or a reference.

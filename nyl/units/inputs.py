@@ -8,8 +8,8 @@ spec `source: {path: modules/db, revision: v2}`, a driver's `inputs` method coul
         files=(InputFiles(("modules/db/**",), source="/source"),),
     )
 
-If the files refer to further files, such as Terraform's local modules, nyl calls `InputFiles.discover` with a
-`DeclaredSource`, and adds the `DiscoveredInputs` that it returns.
+If the files refer to further files, such as Terraform's local modules, nyl calls `InputFiles.discover`, and adds the
+`DiscoveredInputs` that it returns.
 """
 
 import posixpath

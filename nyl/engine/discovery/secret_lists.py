@@ -10,7 +10,7 @@ For a job that sets `TF_VAR_analyst: ${{ secrets.ANALYST }}`, `nyl discover` pri
 Here, a *variable* is the `JobVariable` that the job sets, and `TF_VAR_analyst` is its `exported_name`. Its *source* is
 `secrets.ANALYST`, and can also be `vars.NAME`. Variables *conflict* if they set one name from different sources.
 
-A list can set a name only once. Variables are split by job, and conflicts then by step and finally by variable.
+A list can set a name only once. A job with a conflict gets a list per step or, failing that, per conflicting variable.
 
 nyl only prints the lists. The user chooses each list's environment, because the plans of every branch then receive its
 secrets.

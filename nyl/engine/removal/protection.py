@@ -12,12 +12,13 @@ producer itself, but `data` protects `server` through it; see `rules/retention.p
 
 `Teardowns` builds a `Protection` in `decide`, and uses it in this order:
 
-1. `protected_by` and `protectors_of` tell which leaving units must stay recorded, and which producers they protect.
+1. `nyl teardown --all` makes `data` leave too, and keeps its resources. Releasing `data` would delete the record of its
+   producers, so a repeated command would destroy `server`. `protected_by` has the units that must stay recorded.
 2. `pass_on_producers` keeps `data` connected to `server` if `ready` is released.
 3. `local_consumers`, `foreign_consumers` and `readers` list the units that stop a teardown just before it starts.
 
-*Foreign* means in another environment. The `ledger` is the stored state with the run's changes on top, and a unit's
-`document` is its desired state.
+*Foreign* means in another environment, and a unit's `document` is its desired state. `ledger.snapshot` is the state
+before the run, `ledger.desired` has the documents that the run changes, and `ledger.recorded` combines the two.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Set
@@ -92,37 +93,33 @@ class Protection:
         self.graph = LeavingGraph(self._needs, leaving)
         """Each unit's `consumers`, and the units that are still `leaving`. The caller updates it as deletions end."""
         self.protected_by = self._find_protected_producers(leaving, effect_of)
-        """Leaving unit that cannot be released yet -> the producers that it protects: `data` -> `ready`, `server`."""
+        """Leaving unit -> the producers that it protects. `protected_by["data"]` is `("ready", "server")`."""
         self.protectors_of = self._find_protectors()
-        """The reverse, including indirect producers: `server` -> `data`."""
+        """The protectors of each direct or indirect producer: `protectors_of["server"]` is `("data",)`."""
 
     # 1. Leaving units that must stay recorded
 
     def _find_protected_producers(self, leaving: Set[str], effect_of: _FindEffect) -> dict[str, tuple[str, ...]]:
-        """Map each leaving unit that must stay recorded to the producers that it protects.
-
-        `nyl teardown --all` keeps the resources of `data`, and would normally release it. That would delete the record
-        of its producers, so a repeated command would destroy `server`.
-        """
+        """Map each leaving unit that must stay recorded to the producers that it protects."""
         recorded = self._ledger.recorded
         before_run = self._ledger.snapshot.desired
         torn_down = {name for name in leaving if effect_of(name, recorded[name]) is LeavingEffect.TEARDOWN}
         pass_through = set(filter(self._retention.is_pass_through, leaving - torn_down))
 
-        # `nyl teardown --all` keeps the resources of these units, such as `data`.
+        # Three groups may have to stay. First, the units whose resources `nyl teardown --all` keeps, such as `data`.
         retained = {name for name in leaving if keeps_resources(recorded[name], before_run.get(name), self._work.kinds)}
-        # They reach their producers through these pass-through units, such as `ready`.
+        # Second, the pass-through units that link those to their producers, such as `ready`.
         local_links: set[str] = set()
         for name in retained - torn_down:
             local_links |= pass_through & self._retention.reachable_via_pass_through(name, self._needs)
-        # `server` may be in another environment, which could tear it down once `data` and `ready` are released.
+        # Both groups also protect a foreign `server`, which its environment could tear down once they are released.
         foreign_producers = self._foreign_producers(retained | local_links)
-        # Or `data` may be in another environment, while `ready` and `server` are in this one.
+        # Third, the pass-through units that link a foreign `data` to a `server` in this environment.
         foreign_links = self._pass_through_with_foreign_consumers(pass_through, torn_down)
 
         candidates = (retained | local_links | foreign_links) - torn_down
         producers_first = reversed(self.consumers_first)
-        # The result omits a unit if nothing threatens its producers, so that it can be released.
+        # A candidate stays only if one of its producers is in `torn_down`, is foreign, or has to stay itself.
         return protecting_units(self._needs, producers_first, candidates, torn_down, foreign_producers)
 
     def _foreign_producers(self, names: Set[str]) -> dict[str, tuple[str, ...]]:
@@ -167,8 +164,8 @@ class Protection:
     def pass_on_producers(self, unit: str, document: DesiredUnit) -> set[str]:
         """If a released unit is a pass-through unit, record its producers in its persistent consumers.
 
-        `data` then records `server`, and still protects it after `ready` is gone. Return the consumers for which this
-        is the run's first change.
+        `data` then records `server`, and still protects it after `ready` is gone. Return the names of the updated
+        consumers whose documents the run had not changed before.
         """
         first_changed: set[str] = set()
         if not self._retention.is_pass_through(unit):
@@ -179,7 +176,7 @@ class Protection:
         for name in filter(self._retention.is_persistent, remaining_consumers):
             consumer = ledger.recorded[name]
             updated = with_producers(consumer, ledger.observed_of(name), producers)
-            if updated is consumer:
+            if updated is consumer:  # it already records all of them
                 continue
             if name not in ledger.desired:
                 first_changed.add(name)
@@ -202,8 +199,8 @@ class Protection:
             if consumer_name in self.protected_by and self._retention.is_pass_through(consumer_name):
                 continue
             is_retained = is_tombstone(consumer) or consumer.unit.name in self.protected_by
-            # A unit that is still declared is created again after its teardown. A declared consumer waits for that,
-            # so stopping the teardown would deadlock.
+            # If the unit will be created again, a consumer that is still declared waits for the new one. Letting that
+            # consumer stop the teardown would deadlock.
             if is_recreated and not is_retained:
                 continue
             found.append(Dependent(consumer.unit.name))
@@ -224,7 +221,7 @@ class Protection:
     def readers(self, document: DesiredUnit) -> list[Dependent]:
         """Return the units that stay and whose files name a unit's directory or read its resources.
 
-        nyl derives such a dependency only while the producer is declared, so `graph` lacks it after the removal.
+        nyl derives such a dependency only while the producer is declared, so `graph` lacks it once the producer leaves.
         """
         gone = self.graph.leaving | self._ledger.dropped
         readers = self._work.declared_readers(document, self._ledger.observed_of(document.unit.name))

@@ -3,13 +3,15 @@
 Suppose that a run is killed after it has deployed `db`. The receipt is on its run ref, but not in the state, so the
 next run must import it or would deploy `db` again.
 
-`load_ledger` creates that next run's *ledger*: the state that the run read, with newer results on top. The results of
-dead runs wait in `ledger.takeover` until `ledger.settle` imports them, unit by unit. The functions from
-`importable_runs` to `imported_state` only find out whether there is something to import.
+The module has three parts:
 
-The second half of the module handles an outage. A run that cannot reach the remote writes a copy of its run ref, a
-*saved run*, to the clone and to a file. Before it can be imported, the copy must be pushed to the run ref.
-`restore_saved_runs` pushes the copies in the clone, and `restore_run` a copy from a file.
+1. `load_ledger` creates the next run's *ledger*: the state that it read, with newer results on top. The results of dead
+   runs wait in `ledger.takeover` until `ledger.settle` imports them, which is unrelated to a settled environment.
+2. The functions from `importable_runs` to `imported_state` only find out whether there is something to import.
+3. `restore_saved_runs` and `restore_run` handle an outage. A run that cannot reach the remote writes a copy of its run
+   ref, a *saved run*, to the clone and to a file. They push such a copy to the run ref, so that it can be imported.
+
+A `RunRef` has a run's `record`, and by unit, its start records (`desired`) and its results (`checkpoints`).
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -61,8 +63,8 @@ def load_ledger(
 ) -> Ledger:
     """Return a ledger with the results of dead runs, and with the renames that `units` declare in `movedFrom`.
 
-    `history` finds further renames in the source's history. Results that must be compared with a unit's current
-    execution key stay in `ledger.takeover`, because only the resolver computes that key. All others are imported here.
+    `history` finds further renames in the source's history. Whether a receipt still applies can depend on the unit's
+    current execution key, which the resolver computes later. Such results stay in `ledger.takeover` until then.
 
     Raises NYL-RUN-FOREIGN for a dead run of another state, and NYL-MOVE-INVALID. With `skips_invalid_renames`, an
     invalid rename causes all renames to be ignored instead.
@@ -79,13 +81,13 @@ def load_ledger(
             raise
         renames = {}
     empty_ledger = replace(ledger_of(store, snapshot), renames=renames)
-    ledger = empty_ledger.overlay(snapshot)  # Its snapshot has the new names.
+    ledger = empty_ledger.overlay(snapshot)  # applies `renames` to `ledger.snapshot`
     # `nyl hold` sends its hold to the run that has the lease, and that run may have died before recording it.
     ledger.holds.update(snapshot.dead_holds)
     if not (runs or breaks):
         return ledger
 
-    # The runs use the state's unit names, so they need the same renames.
+    # If `db` becomes `store` in the ledger, a dead run's result for `db` must be renamed too.
     renaming = Renaming(snapshot.environment, renames)
     # A dead run's result must not overwrite one that a later run recorded.
     superseded_units: dict[str, frozenset[str]] = {}
@@ -100,7 +102,7 @@ def load_ledger(
 def _runs_to_import(store: StateStore, snapshot: StateSnapshot, now: Instant) -> dict[str, RunRef]:
     """Return the dead runs, oldest first. A unit that the state knows by another name gets the state's name."""
     dead = importable_runs(snapshot, now)
-    # The results of another state's run describe other resources, and must not be imported.
+    # Raise NYL-RUN-FOREIGN for a run of another state, because its results describe other resources.
     for ref in dead.values():
         store.check_own(snapshot, ref)
     oldest_first = {run: _without_results_of_removed_preview(dead[run], snapshot) for run in sort_runs(dead)}
@@ -113,7 +115,7 @@ def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) ->
     Only the start records remain, so the units count as uncertain: the removal may have deleted their resources, or the
     run may have created them afterwards. Teardowns, and units that the new preview already records, are left out.
     """
-    if not predates(ref.record, snapshot.record):
+    if not predates(ref.record, snapshot.record):  # the run belongs to the present state
         return ref
     start_records = {
         name: document
@@ -128,7 +130,7 @@ def _without_results_of_removed_preview(ref: RunRef, snapshot: StateSnapshot) ->
 def _units_with_newer_result(store: StateStore, snapshot: StateSnapshot, ref: RunRef) -> frozenset[str]:
     """Return the dead run's units for which the state has a more recent result."""
     units = ref.checkpoints.keys() | ref.record.executing.keys()
-    # Without the commit that the run read, any recorded result may be the newer one.
+    # `read_observed` is the commit of the observed state that the run read. Without it, any result may be newer.
     if ref.record.read_observed is None:
         return frozenset(units & snapshot.observed.keys())
     return frozenset(units & store.results_since(snapshot, ref.record.read_observed, [ref]))
@@ -369,7 +371,12 @@ def _late_results(store: StateStore, saved_ref: RunRef, snapshot: StateSnapshot)
 def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, has_changed: bool) -> bool:
     """Return whether the state needs a unit's saved result, which the import of its run did not have.
 
-    `has_changed` is whether the unit's observed record differs from the record that the saved run read.
+    `has_changed` is whether the unit's observed record differs from the record that the saved run read. A result is
+    needed in two cases:
+
+    * The record is unchanged, as after an operator has allowed a retry of the uncertain unit. The result must be a
+      success with the inputs that are desired now.
+    * The record has changed, and says that this execution, or one with the same inputs, is uncertain.
     """
     saved_result = saved_ref.checkpoints[unit].observed
     start_record = saved_ref.desired.get(unit)
@@ -382,13 +389,10 @@ def _is_result_needed(unit: str, saved_ref: RunRef, snapshot: StateSnapshot, *, 
     run = saved_ref.record.run
     observed = snapshot.observed.get(unit)
     if not has_changed:
-        # The import made the unit uncertain, but its record is back to what the run read. An operator has therefore
-        # allowed a retry, which has not run yet. Only a success with the desired inputs is still needed.
         return _has_receipt_of(saved_result, run) and start_record.execution_key == desired.execution_key
     if observed is None or observed.condition is None:
         return False
     condition = observed.condition
-    # Only an uncertain result may be replaced.
     if condition.state is not ConditionState.UNCERTAIN:
         return False
     is_already_recorded = condition == saved_result.condition or _has_receipt_of(observed, run)
@@ -405,8 +409,8 @@ def _merged_with_remote(saved_ref: RunRef, remote_ref: RunRef) -> RunRef | None:
     # A finished run's copy has all results. It only lacks any `nyl lease break` that was noted on the remote ref.
     if saved_ref.record.state is RunState.FINISHED:
         return replace(saved_ref, record=replace(saved_ref.record, breaks=remote_ref.record.breaks))
-    # The run may have continued after it saved this copy, so add only the results that the remote ref waits for.
-    # An executing unit that has a checkpoint there has started a second time, and the copy may have its first result.
+    # The run may have continued after it saved this copy, so add only the results of units that the remote ref lists as
+    # executing. Skip one that also has a checkpoint there: it has started again, and the copy may have its old result.
     missing = {
         unit: checkpoint
         for unit, checkpoint in saved_ref.checkpoints.items()

@@ -172,7 +172,7 @@ class TreeFiles(Struct, frozen=True, dict=True):
         return None
 
     def manifests(self, paths: Iterable[str], containing: tuple[bytes, ...] = (b"",)) -> dict[str, Manifest]:
-        """Parse the files that contain any of the strings in `containing`. Skipping the rest speeds up large trees."""
+        """Parse files. To speed up large trees, pass `containing` to skip the files without any of those strings."""
         manifests: dict[str, Manifest] = {}
         for path, content in self.read(list(paths)).items():
             if any(word in content for word in containing):

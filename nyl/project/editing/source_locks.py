@@ -1,7 +1,8 @@
 """Find pinned source commits and update them in place.
 
 A source lock is a `commit` next to a `revision`: in an Environment's `source`, an EnvironmentGroup's defaults or a
-unit's source fields.
+unit's source fields. If `revision: main` has moved on from its `commit`, `find_locks` finds that lock, `stale_locks`
+pairs it with the new head of `main`, and `move_locks` writes that ID to the file.
 """
 
 import re
@@ -52,6 +53,7 @@ class LockMove(Struct, frozen=True):
 
 
 _PinnedFields = Callable[[RenderedUnit], Iterable[PinnedField]]
+"""Returns a unit's source fields that have both a revision and a commit."""
 
 _HeadOf = Callable[[str | None, str], str]
 """Resolves a repository URL (None for the project's repository) and revision to a commit."""

@@ -96,7 +96,7 @@ class RunRecord(Document, frozen=True):
     executing: Mapping[str, str] = {}
     """Unit -> the execution key it runs with."""
     read_observed: str | None = None
-    """The observed commit that the run read. Later changes are newer than the run's results."""
+    """The commit of the observed state that the run read. Later changes are newer than the run's results."""
     after: tuple[str, ...] = ()
     """The IDs of the dead runs that this run took over from. Its results are newer than theirs."""
     approvals: Data = {}
@@ -137,7 +137,7 @@ class Checkpoint(Struct, frozen=True):
         """Whether a teardown failed before its destructive step, so that `observed` is unchanged."""
         if self.work is not Work.TEARDOWN or self.effects:
             return False
-        # Such a failure records no condition. One from an execution was already there before the teardown.
+        # Such a failure records no condition, so the unit has none, or still has that of an earlier execution.
         condition = self.observed.condition
         return condition is None or condition.work is Work.EXECUTION
 

@@ -93,8 +93,8 @@ def render_unit(
 def render_completion(answers: CompletionCache, source: SourceProject) -> Completion:
     """Render the target, and return its spec with every input's value and the fingerprint. Raises NylError.
 
-    `answers` is the unit's cache entry, and has its spec. The result is stored there, and stays valid until one of the
-    files that the rendering read changes.
+    `answers` is the unit's cache, and provides its spec and published tree. `answers.keep` stores the result, which
+    stays valid until one of the files that the rendering read changes.
     """
     source_files = RecordingTree(source.session.tree)
     with closing(replace(source.session, tree=source_files)) as session:

@@ -115,7 +115,7 @@ def former_place(artifact: Mapping[str, Any], before: Mapping[str, Any] | None) 
 
 
 def former_url(artifact: Mapping[str, Any], before: Mapping[str, Any] | None) -> str | None:
-    """Return the previous artifact's repository if it differs from the current one."""
+    """Return the previous artifact's repository if it differs, for a warning that Argo CD still reads that URL."""
     if before is None or not before.get("repository") or not artifact["repository"]:
         return None
     url: str = before["repository"]

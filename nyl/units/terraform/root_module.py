@@ -12,8 +12,11 @@ Terraform is not run, so the `Value` of an expression may be only partly known:
 * `ANY` represents an unknown value, or unknown text within a string. `is_known` accepts only strings without it.
 * `either([a, b])` is a value that may be `a` or `b`, and `options` lists these alternatives.
 * `CLONE` represents the absolute path of the repository root, as in `f"{CLONE}/modules/vpc"`.
-* `UNKNOWN` appears in a block's `settings`, which hold only constants, in place of any other expression. This file also
-  passes it as a variable's default: if the lookup returns it, nothing has set the variable.
+
+`UNKNOWN`, unlike `ANY`, is not a result of evaluation. It marks a missing value in two places:
+
+* A block's `settings` hold only constants, so `key = "${var.stage}.tfstate"` appears there as `UNKNOWN`.
+* A lookup such as `_value("region", UNKNOWN)` returns it as the default if nothing sets the variable.
 
 A `Scope` evaluates the expressions in one call of a module, so a module that is called twice has two scopes.
 """
@@ -68,7 +71,7 @@ class RootModule:
         var_files = [(tree, path) for path in automatic_var_files(tree, directory)]
         var_files += [(self._project.tree, self._project.locate(path)) for path in spec.get("varFiles", ())]
         self.var_files = tuple(path for _, path in var_files)
-        """Those that Terraform loads by itself, such as `terraform.tfvars`, followed by `spec.varFiles`."""
+        """The variable files that Terraform loads by itself, such as `terraform.tfvars`, and then `spec.varFiles`."""
         self._variables = RootVariables(spec, var_files)
         """Looks up an input variable. `spec.variables` overrides the variable files, which override `TF_VAR_*`."""
         self.module = self._file_reads.module(directory)
@@ -104,7 +107,7 @@ class RootModule:
         return True
 
     def variable(self, name: str) -> Value:
-        """Return the value of an input variable, or UNKNOWN."""
+        """Return an input variable's value or its declared default, or else UNKNOWN. Ignores Terragrunt's inputs."""
         declared = self.module.variables.get(name)
         return self._variables.value(name, declared.settings.get("default", UNKNOWN)) if declared else UNKNOWN
 
@@ -164,14 +167,15 @@ class RootModule:
 
     def is_assigned(self, name: str) -> bool:
         """Return whether a variable file or the spec certainly gives an input variable its value."""
+        # A `TF_VAR_x` that the runner may or may not set has two alternatives, `UNKNOWN` and `ANY`, and does not count.
         return UNKNOWN not in options(self._variables.value(name, UNKNOWN))
 
     @property
     def state(self) -> str | None:
         """The name by which other units refer to this state, as in their `remote_states`.
 
-        That is its location, `backend_state`. But Terragrunt's `dependency` blocks refer to a directory, so
-        `nyl discover` overrides this property for Terragrunt units, with a name such as `Terragrunt unit live/app`.
+        Here it equals `backend_state`. Terragrunt's `dependency` blocks refer to a directory instead, so `nyl discover`
+        overrides this property for Terragrunt units, with a name such as `Terragrunt unit live/app`.
         """
         return self.backend_state
 
@@ -182,7 +186,7 @@ class RootModule:
 
     @property
     def keeps_state_in_checkout(self) -> bool:
-        """Whether the state is a file with a relative path."""
+        """Whether the state is a local file whose path starts at the repository, and therefore contains `CLONE`."""
         return self.state is not None and CLONE in self.state
 
     def ignored_paths(self, worktree: Path) -> list[str]:
@@ -215,7 +219,7 @@ class RootModule:
                 is_remote_state = block.labels[:1] in (("terraform_remote_state",), ("tfe_outputs",))
                 if is_remote_state and _may_have_instances(scope, block):
                     address = ".".join(("data", *block.labels))
-                    # A frame has an expression's file and loop variables. With `for_each`, each element gets one.
+                    # A block with `for_each` is evaluated once per element, in a `Frame` that sets `each`.
                     file_frame = Frame(files=(block.location.file,))
                     for frame in scope.instances(block, file_frame):
                         yield address, block.location, self._state_read_by(block, scope, frame)
@@ -267,8 +271,8 @@ def _local_path(settings: Mapping[str, Any], workspace: str) -> str:
 class WrappedModule(RootModule):
     """The local module of the Terragrunt unit in `directory`, with the inputs and backend that Terragrunt gives it.
 
-    `config.blocks(TYPE...)` returns the matching blocks of `terragrunt.hcl` and its includes, or their top level if no
-    type is passed. Each comes with a function `get` that evaluates one of its attributes.
+    `config` is `terragrunt.hcl` with its includes. `config.blocks("generate")` returns a pair `(location, get)` for
+    each `generate` block, and `get("path")` evaluates that block's `path`. `config.blocks()` does so for whole files.
     """
 
     def __init__(
@@ -295,7 +299,7 @@ class WrappedModule(RootModule):
         return all(map(_is_in_repository, self.config.sources))
 
     def _value(self, name: str, default: Value) -> Value:
-        """Return the value of an input variable. Each step receives the value so far, and may override it."""
+        """Return the value of an input variable, applying its sources from the lowest precedence to the highest."""
         value = default
         if self.config.unread:  # a Terragrunt file that nyl cannot find or parse may set any input
             value = either([value, ANY])
@@ -338,7 +342,7 @@ def _is_in_repository(source: str) -> bool:
 
 
 def _terragrunt_input(inputs: Value, name: str, default: Value) -> Value:
-    """Return the value that Terragrunt's `inputs` give a variable."""
+    """Return the value that Terragrunt's `inputs` give a variable. A key that is not known may be that variable."""
     if not isinstance(inputs, dict):
         return ANY
     are_names_known = all(map(is_known, inputs))

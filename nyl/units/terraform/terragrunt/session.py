@@ -1,8 +1,15 @@
 """Run a unit's `init`, `plan` and `apply` through Terragrunt.
 
-Terragrunt does not start the *tool*, terraform or tofu, directly. It starts nyl's *relay* script, which runs the tool
-and records the call: its directory, arguments, environment and exit status. The record shows whether the tool ran at
-all, and whether a failure was the tool's or Terragrunt's. After a failed `run`, call `tidy` and then `failure`.
+Terragrunt can skip the *tool*, terraform or tofu, and still exit with code 0. nyl therefore makes it call a *relay*
+script, `relay.py`, in place of the tool. For a plan, each of these programs starts the next:
+
+    relay --launch            redirects Terragrunt's own output to stderr
+    terragrunt run -- plan    reads the dependencies and runs the hooks
+    relay plan                records the call, as a `_Call`
+    tofu plan
+
+The record shows whether the tool ran at all, and whether a failure was the tool's or Terragrunt's. After a failed
+`TerragruntSession.run`, call `tidy` to clean up the output, and then `failure` to get Terragrunt's error, if any.
 
 nyl's other commands, such as `show` and `state pull`, run the tool directly, in the directory and with the environment
 that Terragrunt gave it last. They trigger no hooks and read no dependencies.
@@ -50,7 +57,7 @@ _PYTHON = "nyl-python"
 """The interpreter's name on PATH, because a shebang cannot contain spaces."""
 _SETTINGS = {
     **dict.fromkeys(("TG_NON_INTERACTIVE", "TG_NO_COLOR", "TG_NO_TIPS", "TG_TF_FORWARD_STDOUT"), "true"),
-    # A saved plan cannot be applied twice, and nyl manages the provider cache and records the dependencies' outputs.
+    # A retry would apply a saved plan twice. nyl manages the provider cache, and records the dependencies' outputs.
     **dict.fromkeys(("TG_NO_AUTO_RETRY", "TG_NO_AUTO_PROVIDER_CACHE_DIR"), "true"),
     "TG_NO_DEPENDENCY_FETCH_OUTPUT_FROM_STATE": "true",
     **dict.fromkeys(("TG_ALL", "TG_GRAPH", "TG_BACKEND_BOOTSTRAP", "TG_PROVIDER_CACHE", "TG_SOURCE_UPDATE"), "false"),
@@ -112,12 +119,16 @@ class TerragruntSession:
         self._install_relay()
 
     def run(self, arguments: Sequence[str], variables: Mapping[str, str], run: _Run) -> ToolResult:
-        """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed."""
+        """Run `init`, `plan` or `apply`, and return the tool's exit code unless Terragrunt or a hook failed.
+
+        `variables` are environment variables, and the callback `run` starts the process. Raises TerraformError if
+        Terragrunt skipped the tool, or gave it settings that do not match those of the previous command.
+        """
         tool_command, *options = arguments
         if tool_command == "plan":
             self._is_destroying = "-destroy" in options
         elif tool_command == "apply":
-            # Terragrunt does not override these variables, so an input such as `timestamp()` still matches the plan.
+            # Pass the plan's inputs again. Terragrunt keeps them, so one such as `timestamp()` still matches the plan.
             planned_inputs = {name: value for name, value in self.variables.items() if name.startswith("TF_VAR_")}
             variables = {**variables, **planned_inputs}
         # In a teardown, Terragrunt runs the hooks and checks of `destroy`, while the tool applies the saved plan.
@@ -130,6 +141,7 @@ class TerragruntSession:
             # Terragrunt read a dependency, and failed before `init`. Mocks are often allowed only for `plan`, so
             # request `plan`: Terragrunt runs `init` automatically, and the relay skips the plan itself.
             result, call = self._run_recorded(run, self._invocation(["plan"], variables, tool_command=None))
+
         if result.exit_code is None or result.timed_out or result.cancelled:
             return result
         if call is None and result.exit_code == 0:
@@ -160,7 +172,10 @@ class TerragruntSession:
         return replace(result, exit_code=1 if self._terragrunt_failed else status)
 
     def check_not_excluded(self, command: str) -> None:
-        """Raise TerraformError if `run --all` would skip `apply` or `destroy`. A single run ignores `exclude`."""
+        """Raise TerraformError if an `exclude` block skips `command`, which is `apply` or `destroy`.
+
+        `terragrunt run --all` obeys such a block, but nyl's run of a single unit would ignore it.
+        """
         if not (self.config.blocks("exclude") or self.config.unread):  # a file that nyl cannot read may have a block
             return
         if evaluate_exclusion(self._terragrunt, self._context, self._directory, command):
@@ -206,7 +221,10 @@ class TerragruntSession:
         )
 
     def check_backend(self, record: Path, workspace: str) -> None:
-        """Raise TerraformError if the state would be in the checkout, as with a path from `get_terragrunt_dir()`."""
+        """Raise TerraformError if the state would be in the checkout, as with a path from `get_terragrunt_dir()`.
+
+        `record` is the file in which `init` stores the backend's settings, and not a record of the relay.
+        """
         backend = read_backend(record) if record.exists() else Backend("local", {})
         path = Path(backend.settings.get("path" if workspace == DEFAULT_WORKSPACE else "workspace_dir", ""))
         if backend.type == "local" and (not path.is_absolute() or path.resolve().is_relative_to(self._root)):
@@ -227,7 +245,10 @@ class TerragruntSession:
         return self.variables.get("TF_WORKSPACE") or DEFAULT_WORKSPACE
 
     def _saved_plan_settings(self) -> dict[str, Any]:
-        """Tell the relay how to compare an apply with its plan: skip the `shared` variables, and check `options`."""
+        """Return the settings with which the relay compares an apply with its plan.
+
+        `shared` are the variables that may differ, and `options` are the options that must not be new, such as -target.
+        """
         return {"is_teardown": self._is_destroying, "shared": shared_variables(self.config), "options": STOPPING}
 
     def _install_relay(self) -> None:
@@ -244,8 +265,8 @@ class TerragruntSession:
     ) -> NativeCommand:
         """Build `terragrunt run -- ARGUMENTS`.
 
-        When Terragrunt passes `arguments` to the relay, it runs `tool_command` in place of their first word, such as
-        `apply` for `destroy`. If `tool_command` is None, the relay only records the call.
+        Terragrunt passes `arguments` on to the relay, which replaces their first word with `tool_command`, such as
+        `destroy` with `apply`. If `tool_command` is None, the relay only records the call.
         """
         environment = {**self._context.variables, **variables}
         paths = {"tool": str(self._binary.path), "records": str(self._records), "root": str(self._root)}
@@ -283,6 +304,7 @@ class TerragruntSession:
         return result, None
 
     def _dependency_outputs(self) -> dict[str, Mapping[str, Any]]:
+        """Return the outputs that the relay has recorded, by the dependency's directory."""
         found = {}
         for file in self._records.glob(f"{relay.OUTPUTS}*"):
             directory, _, text = file.read_bytes().partition(b"\0")
