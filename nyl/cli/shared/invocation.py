@@ -195,7 +195,7 @@ def perform(
 def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
     """Print an operation's report and summary, write its report files, and return the exit code."""
     view = _with_result_layout(view, kind)
-    code = emit(
+    exit_code = emit(
         finished.report,
         view.form,
         finished.targets,
@@ -210,7 +210,7 @@ def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
         printed=view.printed if view.is_interactive else None,
     )
     _print_summary(finished.report, kind, view, finished.environ)
-    return code
+    return exit_code
 
 
 def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) -> Exit:

@@ -385,10 +385,10 @@ class _UnitMove(Struct, frozen=True):
         desired = {}
         for unit in self.units:
             document = incoming.desired[unit]
-            replaced = new_state.desired.get(unit)
-            if replaced and replaced.unit.uid == document.unit.uid:
+            existing = new_state.desired.get(unit)
+            if existing and existing.unit.uid == document.unit.uid:
                 continue  # The same unique ID means that an interrupted move has already copied this unit.
-            desired[unit] = apply_hold(document, replaced.hold) if replaced and replaced.hold else document
+            desired[unit] = apply_hold(document, existing.hold) if existing and existing.hold else document
             # A unit that ran with --worktree refers to a commit of the uncommitted files. Copy that too.
             if worktree_commit := snapshot_of(document.source_revision):
                 hand_over(worktree_commit, self.old_store.access.repository, self.new_store.access.repository)

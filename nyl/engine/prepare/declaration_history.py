@@ -76,14 +76,14 @@ class RenameHistory(Struct):
 
     def _renames_since(self, recorded: str) -> frozenset[_Rename] | None:
         remote = SourceRemote(self.workspace)
-        source = self.source.tip
+        tip = self.source.tip
         with suppress(NylError):
-            if remote.has_commit(recorded) and _connect_histories(remote, recorded, source):
+            if remote.has_commit(recorded) and _connect_histories(remote, recorded, tip):
                 # List the commits that change a `movedFrom` line, and their parents, which still have a deleted one.
                 # Both sides of `recorded...source` count, so that a rollback finds the renames that it undoes.
                 files = (f":(top)*{suffix}" for suffix in SUFFIXES)
                 options = ("--format=%H %P", "--no-patch", "--no-show-signature", "--full-history", "--no-textconv")
-                log = remote.repository.git("log", *options, "-GmovedFrom", f"{recorded}...{source}", "--", *files)
+                log = remote.repository.git("log", *options, "-GmovedFrom", f"{recorded}...{tip}", "--", *files)
                 if log.code == 0:
                     commits_and_parents = set(log.stdout.decode().split())
                     return frozenset(rename for commit in commits_and_parents for rename in self._renames_at(commit))
@@ -157,8 +157,8 @@ class DeclarationHistory:
         at_source = _ownership(self.under_any_name(unit, names, source))
         # First compare the ends of the branch. Without a base, compare with `tip` to find uncommitted changes,
         # which the search of the commits below does not cover.
-        baselines = bases or [tip]
-        if all(_ownership(self.under_any_name(unit, names, commit)) != at_source for commit in baselines):
+        starts = bases or [tip]
+        if all(_ownership(self.under_any_name(unit, names, commit)) != at_source for commit in starts):
             return True
         refs = self._remote.refs
         for _ in deepening(refs, tip):
@@ -248,9 +248,9 @@ class _CommitDeclarations:
 
     def declarations(self, unit: UnitIdentity, names: frozenset[str]) -> tuple[Declaration, ...]:
         """Return the documents of the unit's kind that have one of the names, or were renamed from one."""
-        documents = {each.location: each for name in sorted(names) for each in self._by_name.get(name, ())}
+        by_location = {each.location: each for name in sorted(names) for each in self._by_name.get(name, ())}
         same_kind = (
-            each for each in documents.values() if (each.api_version, each.kind) == (unit.api_version, unit.kind)
+            each for each in by_location.values() if (each.api_version, each.kind) == (unit.api_version, unit.kind)
         )
         declarations = filter(None, map(self._declaration, same_kind))
         return tuple(each for each in declarations if not names.isdisjoint({each.name, *each.moved_from}))

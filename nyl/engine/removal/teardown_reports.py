@@ -375,11 +375,11 @@ class Deletions(Struct, frozen=True, dict=True):
     def _held_document(self, name: str) -> DesiredUnit | None:
         """Return a held unit's document, from which `held_detail` explains what happens when the hold is lifted."""
         document = self.ledger.desired_of(name)
-        kind = self.settlement.owned.get(name)
-        if document is None or kind == (document.unit.api_version, document.unit.kind):
+        declared_kind = self.settlement.owned.get(name)
+        if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
         # The unit was removed or changed its kind, so its deletion is pending.
-        return with_pending(document, HeldDeclaration(self.source_commit, kind, None))
+        return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, None))
 
     def _decision(self, name: str) -> TeardownDecision:
         return self.record.decisions[name]
@@ -390,8 +390,8 @@ class Deletions(Struct, frozen=True, dict=True):
     def kind_of(self, name: str) -> str:
         """Return the kind of the recorded incarnation. A dropped unit has it only in its earlier documents."""
         ledger = self.ledger
-        known = ledger.desired_of(name) or self.settlement.before.get(name) or ledger.snapshot.desired.get(name)
-        return known.unit.kind if known else ""
+        document = ledger.desired_of(name) or self.settlement.before.get(name) or ledger.snapshot.desired.get(name)
+        return document.unit.kind if document else ""
 
     def observed_of(self, name: str) -> ObservedUnit | None:
         """Return a unit's observed document, or its last one if the run removed it."""
@@ -478,10 +478,10 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
     # A plan decides as if --allow-teardown were given, but its stop must be that of a reconcile without the option.
     # Such a reconcile reports the missing option, unless the unit waits for an unfinished teardown (TEARDOWN_WAIT).
-    grant = decision.grant
-    needs_allow_teardown = grant is not None and grant.teardown
+    needed_options = decision.grant
+    needs_allow_teardown = needed_options is not None and needed_options.teardown
     if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:
-        return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=grant))
+        return replace(report, stop=Stop(Cause.TEARDOWN_NOT_ALLOWED, lifted_by=needed_options))
     return report
 
 

@@ -99,14 +99,14 @@ def copy_renamed(
         files_by_ref[half.ref] |= _files(source, target, half)
         files_by_ref[half.ref] |= rewritten_files | record_files(paths, renamed)
     message = format_transition(renamed.headline, renamed.summary, renamed.trailers)
-    specs = []
+    commit_specs = []
     for ref, new_files in files_by_ref.items():
         tip = tips.at(ref)
         old_paths = _replaceable_files(target, tips, tip, new_files) if tip else []
         deletions: FileChanges = dict.fromkeys(old_paths, None)
         parents = _parents(tip, [half for half in halves if half.ref == ref])
-        specs.append(committer.spec(message, deletions | new_files, parents, from_nothing=tip is None))
-    commits = dict(zip(files_by_ref, target.writer.write(specs), strict=True))
+        commit_specs.append(committer.spec(message, deletions | new_files, parents, from_nothing=tip is None))
+    commits = dict(zip(files_by_ref, target.writer.write(commit_specs), strict=True))
     return _push(target, [RefUpdate(ref, commit, tips.at(ref)) for ref, commit in commits.items()], commits)
 
 
@@ -218,14 +218,16 @@ def _write_move_commits(
     source: StateAccess, target: StateAccess, tips: Mapping[str, str], snapshot: StateSnapshot, arrival: MoveCommit
 ) -> dict[str, str]:
     """Write each target ref's commit on top of `tips`, and return them by ref. Without a tip, start with no files."""
-    specs = []
+    commit_specs = []
     for ref in target.refs.state:
         halves = [half for half in _halves(target, snapshot) if half.ref == ref]
         tip = tips.get(ref)
         files = {path: content for half in halves for path, content in _files(source, target, half).items()}
         files[target.paths.state] = codec.encode(codec.STATE_RECORD, arrival.record)
-        specs.append(arrival.committer.spec(arrival.message, files, _parents(tip, halves), from_nothing=tip is None))
-    return dict(zip(target.refs.state, target.writer.write(specs), strict=True))
+        commit_specs.append(
+            arrival.committer.spec(arrival.message, files, _parents(tip, halves), from_nothing=tip is None)
+        )
+    return dict(zip(target.refs.state, target.writer.write(commit_specs), strict=True))
 
 
 def _parents(target_tip: str | None, halves: list[_Half]) -> tuple[str, ...]:

@@ -194,10 +194,10 @@ class OwnRefs:
         if tips.lease == self.position.lease_commit:
             return
         # The lease has moved. It is still this run's if an earlier push succeeded and only its response was lost.
-        reached = self._unconfirmed.get(tips.lease or "")
-        if reached is None:
+        pushed_position = self._unconfirmed.get(tips.lease or "")
+        if pushed_position is None:
             raise self.lost(tips)
-        self.position = reached
+        self.position = pushed_position
         self._has_pushed_progress = True
 
     def _save_results(self, tips: RefTips) -> bool:
