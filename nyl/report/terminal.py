@@ -22,7 +22,7 @@ _UNSAFE = re.compile(
     "\u2028\u2029\ufeff\ud800-\udfff]"  # Unicode line ends, invisible marks, lone surrogates
     r"|(?<=#)#(?=\[|vso\[)"  # commands of CI systems
 )
-_COMMAND = re.compile(r"^(\s*):(?=:)")
+_LEADING_COLONS = re.compile(r"^(\s*):(?=:)")
 _PRINTABLE_LINES = b"\n" + bytes(range(0x20, 0x7F))
 _WORD = re.compile(r" *(?:`[^`]*`|[^ ])+")
 _NAMED = {"\n": "\\n", "\r": "\\r", "\t": "\\t"}
@@ -49,7 +49,7 @@ def lines(text: str) -> list[str]:
 
 def inert_lines(text: str) -> list[str]:
     """Split like `lines` and also escape a leading `::`, for lines printed without a prefix."""
-    return [_COMMAND.sub(r"\1\\x3a", line) if "::" in line else line for line in lines(text)]
+    return [_LEADING_COLONS.sub(r"\1\\x3a", line) if "::" in line else line for line in lines(text)]
 
 
 @contextmanager

@@ -47,7 +47,7 @@ class EvidenceLog:
     """What an environment has recorded about source commits. Reading deepens a shallow clone as needed."""
 
     states: SettledStates
-    _source_commits: dict[str, str | None] = field(default_factory=dict)
+    _tested_commits: dict[str, str | None] = field(default_factory=dict)
     """Caches `_tested_commit`, by state commit."""
     _revisions_with_results: dict[int, Revision] = field(default_factory=dict)
     """The state commits of the stored results yielded so far, by position. `inputs_differ` reads their receipts."""
@@ -92,17 +92,17 @@ class EvidenceLog:
 
         The state has the newest record of each PromotionPath. History is read only when a replaced one is needed.
         """
-        current = {record.sequence: record for record in self.states.snapshot.promotions.values()}
+        in_state = {record.sequence: record for record in self.states.snapshot.promotions.values()}
         history = self._committed_promotions()
-        found: dict[int, PastPromotion] = {}
-        for sequence in range(max(current, default=0), 0, -1):
-            if sequence in current:
-                yield PastPromotion(current[sequence], is_unused=False)
+        in_history: dict[int, PastPromotion] = {}
+        for sequence in range(max(in_state, default=0), 0, -1):
+            if sequence in in_state:
+                yield PastPromotion(in_state[sequence], is_unused=False)
                 continue
-            while sequence not in found and (promotion := next(history, None)):
-                found[promotion.record.sequence] = promotion
-            if sequence in found:
-                yield found[sequence]
+            while sequence not in in_history and (promotion := next(history, None)):
+                in_history[promotion.record.sequence] = promotion
+            if sequence in in_history:
+                yield in_history[sequence]
 
     def _committed_promotions(self) -> Iterator[PastPromotion]:
         """Yield the record that each commit of `nyl promote` added."""
@@ -160,9 +160,9 @@ class EvidenceLog:
         """Return the source commit that a reconcile ran, or that was deployed during another command."""
         if revision.trailers.get(OPERATION) == "reconcile":
             return revision.trailers.get(SOURCE_COMMIT)
-        if revision.commit not in self._source_commits:
-            self._source_commits[revision.commit] = self._deployed_commit(revision)
-        return self._source_commits[revision.commit]
+        if revision.commit not in self._tested_commits:
+            self._tested_commits[revision.commit] = self._deployed_commit(revision)
+        return self._tested_commits[revision.commit]
 
     def _deployed_commit(self, revision: Revision) -> str | None:
         """Return the source commit in the desired state that the command started from."""

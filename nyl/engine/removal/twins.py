@@ -139,8 +139,8 @@ class TwinSearch:
     def _protected_producers(self) -> Set[str]:
         """The direct and indirect producers of the held and retained units. They cannot be torn down."""
         needs = ledger_needs(self._ledger)
-        keeping = {name: needs[name] for name, each in self._recorded.items() if self._protects_producers(each)}
-        return needed_producers(needs, keeping).keys()
+        protecting = {name: needs[name] for name, each in self._recorded.items() if self._protects_producers(each)}
+        return needed_producers(needs, protecting).keys()
 
     def _protects_producers(self, document: DesiredUnit) -> bool:
         if self._ledger.is_held(document.unit.name):
@@ -172,11 +172,11 @@ class TwinSearch:
 
     def _twins_by_declaration(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the declared scripts that may have taken over a leaving script's resources, in any environment."""
-        declared = self._declared_units(self._commit, self._environment).keys()
+        still_declared = self._declared_units(self._commit, self._environment).keys()
         for environment in (self._environment, *self._other_environments()):
             other_environment = None if environment == self._environment else environment
             for unit in self._scripts_of(environment).values():
-                if not has_same_teardown(leaving, UnitAddress(unit.name, environment), unit.spec, declared):
+                if not has_same_teardown(leaving, UnitAddress(unit.name, environment), unit.spec, still_declared):
                     continue
                 # A shared claim is proof. Equal text is not, because unrelated scripts may always have shared it.
                 if have_claims(leaving.spec, unit.spec) or self._has_taken_over_teardown(unit, environment, leaving):
@@ -199,9 +199,9 @@ class TwinSearch:
             return False
         address = UnitAddress(unit.name, environment)
         # A producer that is missing from `declared` may have been renamed, so a reference to it can match a new name.
-        declared = self._declared_units(self._commit, self._environment).keys()
+        still_declared = self._declared_units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
-        return any(not has_same_teardown(leaving, address, spec, declared) for spec in earlier)
+        return any(not has_same_teardown(leaving, address, spec, still_declared) for spec in earlier)
 
     def _earlier_specs(self, unit: RenderedUnit, environment: str) -> Iterator[Data]:
         """Yield a unit's specs from before this commit: from this environment's state, or else from Git."""
@@ -375,8 +375,10 @@ def record_twins(
     even during a hold.
     """
     recorded = ledger.recorded
-    owned = prepared.kinds
-    leaving = [name for name, each in recorded.items() if owned.get(name) != (each.unit.api_version, each.unit.kind)]
+    declared_kinds = prepared.kinds
+    leaving = [
+        name for name, each in recorded.items() if declared_kinds.get(name) != (each.unit.api_version, each.unit.kind)
+    ]
     search = TwinSearch(workspace, ledger, RecordedKinds(workspace.recorded_driver), prepared.source.commit)
     twins = {}
     for script in search.scripts(leaving):
@@ -503,19 +505,19 @@ def _directory(spec: Data) -> str:
 
 def _comparable(spec: Data, driver: Driver, new_or_leaving: Set[str]) -> Data:
     """Return the part of a spec that is included in the execution key, without the names of new or leaving units."""
-    return keyed_spec(driver, _without_producers(spec, new_or_leaving), ())
+    return keyed_spec(driver, _without_producer_names(spec, new_or_leaving), ())
 
 
-def _without_producers(value: Any, names: Set[str]) -> Any:
+def _without_producer_names(value: Any, names: Set[str]) -> Any:
     """Blank references to these units, which may have been renamed in the same commit."""
     if isinstance(value, list | tuple):
-        return [_without_producers(item, names) for item in value]
+        return [_without_producer_names(item, names) for item in value]
     if not isinstance(value, Mapping):
         return value
     reference = value.get("fromUnit")
     if isinstance(reference, Mapping) and str(reference.get("unit")) in names:
         return {"fromUnit": {**reference, "unit": None}}
-    return {key: _without_producers(item, names) for key, item in value.items()}
+    return {key: _without_producer_names(item, names) for key, item in value.items()}
 
 
 def _compare(before: Data, after: Data, rendered: RenderedUnit) -> LookAlike | None:

@@ -216,8 +216,8 @@ class ForeignProducers(Struct, dict=True):
     """The outcomes of the environments that come earlier in this invocation."""
     source: Source | None = None
     """The commit that the consumer deploys, and from which the producers' addresses come. The default is HEAD."""
-    _read: dict[str, RecordedNames | NylError] = {}
-    _rendered: dict[str, RenderedEnvironment | None] = {}
+    _recorded_states: dict[str, RecordedNames | NylError] = {}
+    _next_deployments: dict[str, RenderedEnvironment | None] = {}
 
     def __call__(self, address: UnitAddress) -> ProducerReceipt | Unavailable:
         """Return the readable receipt of a unit in another environment."""
@@ -296,8 +296,8 @@ class ForeignProducers(Struct, dict=True):
         obstacle = outcome.obstacle(name_via_records or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
             # The obstacle of a removed unit is only its pending teardown, so its receipt may still be readable.
-            awaits_teardown = document is not None and self._has_left(document)
-            if not awaits_teardown:
+            is_removed = document is not None and self._has_left(document)
+            if not is_removed:
                 return Unavailable(obstacle, is_selected=True)
         # The consumer of a removed unit must not be told to wait, because no receipt will come.
         if document is None and self._was_removed(recorded, address.unit):
@@ -475,20 +475,20 @@ class ForeignProducers(Struct, dict=True):
 
     def _next_deployment(self, environment: str) -> RenderedEnvironment | None:
         """Return an environment as its next reconcile would render it, or None if that fails."""
-        if environment not in self._rendered:
+        if environment not in self._next_deployments:
             invocation = open_invocation(self.states.workspace, Selection((environment,)), SourceChoice())
-            self._rendered[environment] = invocation.rendered.get(environment)
-        return self._rendered[environment]
+            self._next_deployments[environment] = invocation.rendered.get(environment)
+        return self._next_deployments[environment]
 
     def _recorded_state(self, environment: str) -> RecordedNames | NylError:
         """Return an environment's state with the names of its units, or the error from reading it."""
-        if environment not in self._read:
+        if environment not in self._recorded_states:
             try:
                 _, state = self.states.read(self.environments[environment])
-                self._read[environment] = RecordedNames(state, self.states.workspace)
+                self._recorded_states[environment] = RecordedNames(state, self.states.workspace)
             except NylError as error:
-                self._read[environment] = error
-        return self._read[environment]
+                self._recorded_states[environment] = error
+        return self._recorded_states[environment]
 
 
 def _is_teardown_requested_or_started(document: DesiredUnit) -> bool:

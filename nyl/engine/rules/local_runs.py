@@ -44,9 +44,9 @@ def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
 
 def lasting_holds(run: LocalRun, latest: StateSnapshot) -> dict[str, Hold]:
     """Return the holds that a local run recorded, and that the `latest` local state still has."""
-    before, after, now = map(_holds, (run.before, run.after, latest))
-    added = {unit: hold for unit, hold in after.items() if unit not in before}
-    return {unit: hold for unit, hold in added.items() if now.get(unit) == hold}
+    before_run, after_run, remaining = map(_holds, (run.before, run.after, latest))
+    added = {unit: hold for unit, hold in after_run.items() if unit not in before_run}
+    return {unit: hold for unit, hold in added.items() if remaining.get(unit) == hold}
 
 
 def conflicting_units(runs: Mapping[str, RunRef], remote: StateSnapshot, changed: frozenset[str]) -> list[str]:
@@ -101,15 +101,15 @@ def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
 
     A uid identifies an incarnation, also across a rename. A document without a uid has none.
     """
-    earlier_uids = {document.unit.uid for document in run.before.desired.values()}
-    uid_after = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
+    uids_before = {document.unit.uid for document in run.before.desired.values()}
+    uid_by_name_after = {unit: document.unit.uid for unit, document in run.after.desired.items() if document.unit.uid}
     for unit, document in run.before.desired.items():
-        still_exists = document.unit.uid in uid_after.values()
+        still_exists = document.unit.uid in uid_by_name_after.values()
         if document.unit.uid is None or still_exists:
             continue
         # If renaming `store` to `db` replaced an older record of `db`, skip it. The importing run repeats that rename.
-        is_taken_by_renamed_unit = unit in uid_after and uid_after[unit] in earlier_uids
-        if not is_taken_by_renamed_unit:
+        is_replaced_by_rename = unit in uid_by_name_after and uid_by_name_after[unit] in uids_before
+        if not is_replaced_by_rename:
             yield unit, document
 
 

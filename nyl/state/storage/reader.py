@@ -182,7 +182,7 @@ class DocumentReader:
         self._paths = paths
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
-        self._already_decoded: dict[int, object] = {}
+        self._read_from_run_refs: dict[int, object] = {}
         """The documents that `units` has read from run refs, by `id()`.
 
         Importing a dead run writes these same objects to the state, so `learn` need not encode and decode them again.
@@ -190,11 +190,11 @@ class DocumentReader:
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
         """Read all state documents. `record` is None unless both commits have state.yaml."""
-        trees = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
+        tree_ids = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
         with collector_paused():  # Python's garbage collector would scan the many new objects repeatedly
             known = self._cached_state()
-            if known.trees != trees:
-                known = self._read_and_cache(trees, self._state_files(desired_commit, observed_commit), known)
+            if known.trees != tree_ids:
+                known = self._read_and_cache(tree_ids, self._state_files(desired_commit, observed_commit), known)
         for section in (known.desired, known.observed, known.promotions):
             for document in section.documents.values():
                 self._secrets.collect(document)
@@ -212,7 +212,7 @@ class DocumentReader:
 
     def learn(self, desired_commit: str, observed_commit: str, transition: Transition) -> None:
         """Cache the documents that a transition wrote, so that the next read does not parse them."""
-        trees = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
+        tree_ids = self.find(desired_commit, self._paths.path), self.find(observed_commit, self._paths.path)
         with collector_paused():
             files = self._state_files(desired_commit, observed_commit)
             before = self._cached_state()
@@ -233,7 +233,7 @@ class DocumentReader:
                 ),
             )
             # Read the new state as usual, which caches it. The written blobs are now known, and so are not parsed.
-            self._read_and_cache(trees, files, known)
+            self._read_and_cache(tree_ids, files, known)
 
     def _with_written(
         self,
@@ -247,7 +247,7 @@ class DocumentReader:
         blobs = {name: files[name].blob for name in written}
         as_read: dict[str, _T] = {}
         for name, document in written.items():
-            if id(document) in self._already_decoded:
+            if id(document) in self._read_from_run_refs:
                 as_read[name] = document
             else:
                 # Encode and decode the document without YAML, so that this run sees it as other readers do.
@@ -259,10 +259,10 @@ class DocumentReader:
             self._last_state = self._state_cache.recall()
         return self._last_state
 
-    def _read_and_cache(self, trees: Trees, files: Files, known: CachedState) -> CachedState:
+    def _read_and_cache(self, tree_ids: Trees, files: Files, known: CachedState) -> CachedState:
         """Read and cache a state, parsing only the blobs that are not in `known`."""
         self._last_state = CachedState(
-            trees,
+            tree_ids,
             self._read_section(codec.STATE_RECORD, files[FileRole.STATE], known.states),
             self._read_section(codec.ENVIRONMENT_RECORD, files[FileRole.ENVIRONMENT], known.environments),
             self._read_section(codec.DESIRED_UNIT, files[FileRole.DESIRED], known.desired),
@@ -358,7 +358,7 @@ class DocumentReader:
         documents = self._check_and_decode(wanted, self._parse_cached(files.values()), files)
         for decoded in documents.values():
             document = decoded.observed if isinstance(decoded, Checkpoint) else decoded
-            self._already_decoded[id(document)] = document
+            self._read_from_run_refs[id(document)] = document
         return documents
 
     def _parse_cached(self, files: Iterable[StoredFile]) -> dict[str, dict[str, Any]]:
@@ -374,9 +374,9 @@ class DocumentReader:
         return {blob: codec.parse(contents[blob], origin) for blob, origin in origins.items()}
 
     def _state_files(self, desired_commit: str, observed_commit: str) -> Files:
-        trees = {commit: self.tree(commit) for commit in dict.fromkeys((desired_commit, observed_commit))}
-        desired = trees[desired_commit]
-        observed = trees[observed_commit]
+        listings = {commit: self.tree(commit) for commit in dict.fromkeys((desired_commit, observed_commit))}
+        desired = listings[desired_commit]
+        observed = listings[observed_commit]
         return state_files(self._paths, (desired_commit, desired), (observed_commit, observed))
 
     def tree(self, commit: str, paths: StatePaths | None = None) -> Mapping[str, TreeEntry]:

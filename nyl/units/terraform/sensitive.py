@@ -29,7 +29,7 @@ _SHORTEST = 6
 """Shorter values, such as `1`, `true` and `admin`, also occur in unrelated text."""
 _ANY_ADDRESS = "0.0.0.0/0"
 """Never masked, even as part of a sensitive output, because a reviewer must see a rule that opens to everyone."""
-_NAMES = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
+_BLOCK_OR_ATTRIBUTE_NAME = re.compile(rb'^[ \t]*([\w-]+(?:[ \t]+"[\w-]+")*)[ \t]*[={]', re.MULTILINE)
 """Captures `engine` in `engine = "postgres"`, and `module "database"` in `module "database" {`."""
 _TERRAFORM_DATA = "terraform_data"
 _REMOTE_STATE = "terraform_remote_state"
@@ -183,30 +183,32 @@ def mask_variables(workdir: Workdir) -> None:
         with suppress(OSError, ValueError):  # the tool reports an unreadable file
             assigned = assignments(file.name, file.read_bytes())
             values |= {name: value for name, value in assigned.items() if name in values}
-    _mask(workdir, values.values(), copied=())
+    _mask(workdir, values.values(), in_terraform_data=())
 
 
 def mask_state(workdir: Workdir, state: Mapping[str, Any]) -> None:
     """Mask the sensitive attributes and outputs in a state file."""
     values = [output.get("value") for output in state.get("outputs", {}).values() if output.get("sensitive")]
-    copied: list[Any] = []
+    in_terraform_data: list[Any] = []
     for resource in state.get("resources", ()):
         for instance in resource.get("instances", ()):
             paths = instance.get("sensitive_attributes") or ()
             marked = (_follow(instance.get("attributes"), path) for path in paths)
-            (copied if resource.get("type") == _TERRAFORM_DATA else values).extend(marked)
+            (in_terraform_data if resource.get("type") == _TERRAFORM_DATA else values).extend(marked)
             if resource.get("type") == _REMOTE_STATE:
                 values.extend(_sensitive_remote_outputs(workdir, instance.get("attributes")))
-    _mask(workdir, values, copied)
+    _mask(workdir, values, in_terraform_data)
 
 
 def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
     """Mask the old and new values that a JSON plan marks as sensitive."""
     declared = plan.get("configuration", {}).get("root_module", {}).get("variables", {})
     values = [each for name, each in plan.get("variables", {}).items() if declared.get(name, {}).get("sensitive")]
-    copied: list[Any] = []
+    in_terraform_data: list[Any] = []
     for resource in (*plan.get("resource_changes", ()), *plan.get("resource_drift", ())):
-        (copied if resource.get("type") == _TERRAFORM_DATA else values).extend(_marked_sides(resource["change"]))
+        (in_terraform_data if resource.get("type") == _TERRAFORM_DATA else values).extend(
+            _marked_sides(resource["change"])
+        )
     for change in plan.get("output_changes", {}).values():
         values.extend(_marked_sides(change))
     for invocation in plan.get("action_invocations") or ():
@@ -218,7 +220,7 @@ def mask_plan(workdir: Workdir, plan: Mapping[str, Any]) -> None:
                 values.extend(_sensitive_remote_outputs(workdir, resource.get("values")))
         values.extend(output.get("value") for output in state.get("outputs", {}).values() if output.get("sensitive"))
     values.extend(_sensitive_settings(plan.get("configuration", {}).get("root_module", {}), {}))
-    _mask(workdir, values, copied)
+    _mask(workdir, values, in_terraform_data)
 
 
 def sensitive_reads(workdir: Workdir) -> tuple[str, ...]:
@@ -240,21 +242,21 @@ def _show(output: bytes, sink: Sink, masker: Masker) -> None:
     transcript.close()
 
 
-def _mask(workdir: Workdir, values: Iterable[Any], copied: Iterable[Any]) -> None:
+def _mask(workdir: Workdir, values: Iterable[Any], in_terraform_data: Iterable[Any]) -> None:
     """Register sensitive values with the unit's masker.
 
     `values` are masked only for display (`masker.hide`). The tool itself rejects an unmarked output that uses them.
-    `copied` are the values in `terraform_data`, whose copies lose their mark, so the tool cannot do that. They become
+    The copies of the values `in_terraform_data` lose their mark, so the tool cannot do that. Those values become
     secrets (`masker.add`), which means that nyl also refuses to store an output that contains them.
     """
     context = workdir.context
     display_only = set(_texts(list(values)))
-    secrets = set(_texts(list(copied)))
+    secrets = set(_texts(list(in_terraform_data)))
     if not display_only and not secrets:
         return
-    public_names = _public_text(workdir)
-    display_only = {text for text in display_only if text not in public_names}
-    secrets = {text for text in secrets if text not in public_names}
+    public_text = _public_text(workdir)
+    display_only = {text for text in display_only if text not in public_text}
+    secrets = {text for text in secrets if text not in public_text}
     source = b"\n".join(workdir.module_texts.values()).decode(errors="replace")
     coincidental = {text for text in secrets if _may_occur_by_chance(text, source)}
     display_only |= coincidental
@@ -274,7 +276,9 @@ def _public_text(workdir: Workdir) -> str:
 
     A value that occurs in this text is not masked, such as the username `database` in a unit of that name.
     """
-    declared = b" ".join(name for text in workdir.module_texts.values() for name in _NAMES.findall(text))
+    declared = b" ".join(
+        name for text in workdir.module_texts.values() for name in _BLOCK_OR_ATTRIBUTE_NAME.findall(text)
+    )
     return f"{workdir.unit.environment} {workdir.unit.name} {_ANY_ADDRESS} {declared.decode()}"
 
 
