@@ -111,14 +111,16 @@ class Corrector:
                 return field
         absent = [field for field in fields if field not in mapping]
         accepting = [field for field in absent if self._accepts(value, fields[field])]
-        required: list[str] = [field for field in self._resolved(schema).get("required", ()) if field in accepting]
+        required_and_accepting: list[str] = [
+            field for field in self._resolved(schema).get("required", ()) if field in accepting
+        ]
         similar = self.similar_field(name, value, schema)
         if similar in absent:
             return similar
         # Pair the only unknown field with the only missing field that accepts its value, as `run` with `command`.
         unknown = mapping.keys() - fields.keys()
-        if len(unknown) == 1 and len(required) == 1:
-            return required[0]
+        if len(unknown) == 1 and len(required_and_accepting) == 1:
+            return required_and_accepting[0]
         return None
 
     def similar_field(self, name: str, value: Any, schema: Any) -> str | None:

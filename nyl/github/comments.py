@@ -38,7 +38,7 @@ BODY_LIMIT = 65_536
 """GitHub's limit in characters, conservatively applied to bytes."""
 LONGEST_KEY = 200
 _BOT = "[bot]"
-_SETTLING = 2.0
+_APPEARANCE_DELAY = 2.0
 """The time, in seconds, that a comment may take to appear after a request with an unknown outcome."""
 
 
@@ -201,10 +201,10 @@ class _Thread:
                     self._request("write the comment on", "write"), lambda: self._issue.create_comment(body)
                 )
             except NoClearAnswer:
-                self._github.wait(_SETTLING)
-                settled = self._deduplicate(body)
-                if settled is not None:
-                    return settled
+                self._github.wait(_APPEARANCE_DELAY)
+                found = self._deduplicate(body)
+                if found is not None:
+                    return found
                 if retried:
                     raise
                 retried = True

@@ -60,9 +60,9 @@ def plan_teardown(
     workspace.listener(Step(None, "planning"))
     invocation = Invocation.unrendered(workspace, concurrency=concurrency)
     selected = selected_environments(workspace, selection)
-    named = units_by_environment(units, [environment.name for environment in selected]) or {}
+    named_by_environment = units_by_environment(units, [environment.name for environment in selected]) or {}
     jobs = {
-        each.name: _plan_or_report_error(invocation, each, named.get(each.name), source, permissions)
+        each.name: _plan_or_report_error(invocation, each, named_by_environment.get(each.name), source, permissions)
         for each in selected
     }
     with closing(invocation.sources):
@@ -110,14 +110,14 @@ def _plan_environment(
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 
     rows = [row for row in planned_deletions(deletions, leaving={}).values() if named is None or row.unit in named]
-    plannables = plannable_teardowns(recorded_units, deletions, rows)
-    plans = yield from collect_driver_plans(invocation, recorded_units, plannables)
-    rows = [plans.shown(row) for row in rows]
+    units_to_plan = plannable_teardowns(recorded_units, deletions, rows)
+    driver_plans = yield from collect_driver_plans(invocation, recorded_units, units_to_plan)
+    rows = [driver_plans.shown(row) for row in rows]
     if recorded_units.source_commit:
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
     # A teardown that cannot start destroys nothing, so `without_refused` drops the warning that it is forced.
-    denied_by_policy = [row.unit for row in rows if plans.is_denied(row.unit)]
+    denied_by_policy = [row.unit for row in rows if driver_plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(
         environment.name,
@@ -125,7 +125,11 @@ def _plan_environment(
         source=lifecycle.facts.source_commit or None,
         desired=snapshot.desired_commit,
         observed=snapshot.observed_commit,
-        diagnostics=(*without_refused(forced_teardown_warnings, cannot_start), *wait_warnings, *plans.diagnostics),
+        diagnostics=(
+            *without_refused(forced_teardown_warnings, cannot_start),
+            *wait_warnings,
+            *driver_plans.diagnostics,
+        ),
         exit_hints=(Exit.WAITING,) if any(map(_is_held_or_needs_waiver, rows)) else (),
         redeploy=redeploy_command(environment, snapshot),
     )
@@ -146,8 +150,8 @@ def _request_in_memory(
         intent = TeardownIntent(request, everything=True)
     else:
         intent = TeardownIntent(TeardownRequested(by="`nyl teardown`", at=now, reason="teardown"))
-    last_run = ledger.snapshot.environment_record
-    deployed_source = Source(last_run.source_commit if last_run else "")
+    environment_record = ledger.snapshot.environment_record
+    deployed_source = Source(environment_record.source_commit if environment_record else "")
     facts = RunFacts.dry_run(environment.name, deployed_source, ledger.snapshot.desired_commit)
     lifecycle = lifecycle_work(invocation.states, facts, permissions, owned_kinds(ledger.recorded))
     units = requested_units(ledger, named)

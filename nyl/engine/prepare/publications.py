@@ -66,10 +66,10 @@ def open_publication(workspace: Workspace, publication: Publication, *, offline:
     state_branch_error = state_branches.refusal(publication.repository, publication.revision)
     if state_branch_error is not None:
         raise state_branch_error
-    refs = _publication_remote(workspace, publication, offline=offline)
-    place = BranchPlace(refs, full_ref(publication.revision), publication.prefix)
-    is_project_repository = refs.repository is workspace.repository
-    reader = workspace.objects if is_project_repository else ObjectReader(refs.repository)
+    remote = _publication_remote(workspace, publication, offline=offline)
+    place = BranchPlace(remote, full_ref(publication.revision), publication.prefix)
+    is_project_repository = remote.repository is workspace.repository
+    reader = workspace.objects if is_project_repository else ObjectReader(remote.repository)
     if offline:
         return cached_head(place, reader)
     workspace.progress(None, f"reading {place}")
@@ -138,15 +138,15 @@ def _publication_remote(workspace: Workspace, publication: Publication, *, offli
 def _fetch_until(workspace: Workspace, url: str, ref: str, deadline: float) -> FetchedBranch:
     """Fetch a branch from `url`, or from the project's own repository if `url` is empty. Give up at `deadline`."""
     time_limited = workspace.repository.with_deadline(deadline)
-    refs: RefStore
+    remote: RefStore
     is_other_repository = bool(url)
     if is_other_repository:
-        refs = mirror(time_limited, workspace.cache_folder, url)
+        remote = mirror(time_limited, workspace.cache_folder, url)
     elif name := checked_remote_name(workspace.repository):
-        refs = Remote(time_limited, name)  # `own_remote` would return the same remote without the deadline.
+        remote = Remote(time_limited, name)  # `own_remote` would return the same remote without the deadline.
     else:
-        refs = own_remote(workspace)  # There is no remote, so the branch is read from the clone.
-    return FetchedBranch(refs, BranchPlace(refs, ref, "").fetch_head())
+        remote = own_remote(workspace)  # There is no remote, so the branch is read from the clone.
+    return FetchedBranch(remote, BranchPlace(remote, ref, "").fetch_head())
 
 
 def _whole_worktree(workspace: Workspace) -> tuple[WorktreeTree, Mapping[str, Changed]]:

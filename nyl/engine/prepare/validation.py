@@ -163,9 +163,11 @@ class ProjectCheck:
         for unit in units:
             try:
                 inputs = declared_inputs(unit)
-                remote = {source.pointer for source in inputs.sources if source.repository or source.repository_ref}
+                remote_fields = {
+                    source.pointer for source in inputs.sources if source.repository or source.repository_ref
+                }
                 for files in inputs.files:
-                    base = "" if files.source in remote else self._folder
+                    base = "" if files.source in remote_fields else self._folder
                     for glob in files.globs:
                         rooted(base, glob)
             except NylError as error:
@@ -264,12 +266,12 @@ def _pipeline_errors(project: Project, environment: Environment) -> Iterator[Nyl
     Otherwise, a mistyped label could let it deploy without waiting for its staging environment.
     """
     pipelines = project.config.github.pipelines
-    found = matching_pipelines(pipelines, environment)
-    if not pipelines or len(found) == 1 or environment.is_preview:
+    matching = matching_pipelines(pipelines, environment)
+    if not pipelines or len(matching) == 1 or environment.is_preview:
         return
     setting = f"`[github.pipelines]` in {project.config.file}"
-    if found:
-        message = f"Environment {environment.name} is in several pipelines: {enumerated(found)}."
+    if matching:
+        message = f"Environment {environment.name} is in several pipelines: {enumerated(matching)}."
         fix = f"change {setting} so that only one entry matches it"
     else:
         message = f"Environment {environment.name} is in no pipeline."
@@ -338,13 +340,13 @@ def _claimant(
     source_identities = set[str]()
     with suppress(NylError):  # An invalid unit's claims stay unknown.
         # A source field with its own revision reads another commit, whose files are not in `tree`.
-        fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
-        paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in fields}
+        local_fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
+        paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in local_fields}
         for source_tree, path in paths.values():
             content_digest = digest(sorted(entry.oid for _, entry in source_tree.entries.under(path)))
             source_identities |= {path, content_digest}
-        source = ClaimSource(paths, project=lambda: project, project_directory=lambda: (tree(), directory))
-        claims = static_claims(unit, driver, source)
+        claim_source = ClaimSource(paths, project=lambda: project, project_directory=lambda: (tree(), directory))
+        claims = static_claims(unit, driver, claim_source)
     return Claimant(
         environment,
         unit.name,

@@ -152,8 +152,8 @@ class _Removal(TeardownRun):
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
         """Read the units to tear down, and set up their teardowns (`_lifecycle`)."""
         desired = {name: _without_hold(document) for name, document in snapshot.desired.items()}
-        unheld = replace(snapshot, desired=desired, dead_holds={})  # also ignore the holds of dead runs
-        self._ledger = load_ledger(self._transaction.store, unheld, units={}, now=self._workspace.clock.now())
+        without_holds = replace(snapshot, desired=desired, dead_holds={})  # also ignore the holds of dead runs
+        self._ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
         # A unit without a uid has never run, or was torn down.
         self._units = frozenset(name for name, document in self._ledger.recorded.items() if document.unit.uid)
         permissions = Permissions(
@@ -270,7 +270,7 @@ def _remove(
     record = snapshot.record.preview
     assert record is not None
     section = EnvironmentReport(name)
-    preview = describe_preview(snapshot)
+    preview_report = describe_preview(snapshot)
     try:
         check_name(states, name)
         environment = preview_environment(name, record)
@@ -278,19 +278,19 @@ def _remove(
         # The preview's branch may have moved the project to another directory.
         workspace.preview_path = (snapshot.record.project or {}).get("path")
         section = _tear_down(workspace, request, environment, expired_only=expired_only)
-        preview = replace(preview, expires_at=min(record.expires_at, workspace.clock.now()))
+        preview_report = replace(preview_report, expires_at=min(record.expires_at, workspace.clock.now()))
         # The state is the only record of the resources that remain, so a failed teardown keeps it.
         if section.exit is Exit.OK:
             _check_empty(states.store(environment), section)
             _delete_refs(states, request, expected_commit=section.desired)
             forget_preview(workspace.repository, name, snapshot)
-            preview = replace(preview, removed=True, links={})
+            preview_report = replace(preview_report, removed=True, links={})
     except NylError as error:
         if error.diagnostic.code is Code.STATE_MISSING:  # another removal was first
             forget_preview(workspace.repository, name, snapshot)
-            return replace(section, preview=replace(preview, removed=True, links={}))
+            return replace(section, preview=replace(preview_report, removed=True, links={}))
         section = replace(section, diagnostics=(*section.diagnostics, *error.about(environment=name).diagnostics))
-    return replace(section, preview=preview)
+    return replace(section, preview=preview_report)
 
 
 def _tear_down(
@@ -299,14 +299,14 @@ def _tear_down(
     invocation = Invocation.unrendered(workspace, commit_identity(workspace, request.author), request.concurrency)
     invocation.checks_policies = False
     with closing(invocation.sources):
-        run = _Removal(invocation, request, environment, _Refusals(), expired_only=expired_only)
-        section = run.report()
-        if not run.refusals.units or run.ended_early:
+        first_run = _Removal(invocation, request, environment, _Refusals(), expired_only=expired_only)
+        section = first_run.report()
+        if not first_run.refusals.units or first_run.ended_early:
             return section
         # The first run has made the preview expire. If an `up` has renewed it since, the second one stops.
-        second = _Removal(invocation, request, environment, run.refusals, expired_only=True).report()
-    kept = (_kept_warning(environment.name, unit) for unit in sorted(run.refusals.releasable))
-    return combined(section, replace(second, diagnostics=(*kept, *second.diagnostics)))
+        second_report = _Removal(invocation, request, environment, first_run.refusals, expired_only=True).report()
+    kept_warnings = (_kept_warning(environment.name, unit) for unit in sorted(first_run.refusals.releasable))
+    return combined(section, replace(second_report, diagnostics=(*kept_warnings, *second_report.diagnostics)))
 
 
 def _check_empty(store: StateStore, section: EnvironmentReport) -> None:

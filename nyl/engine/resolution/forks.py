@@ -140,20 +140,20 @@ class Forks:
         is_source_older = is_source_ancestor_of(recorded)
         # A shallow clone may have lacked the commit above, so check for a worktree snapshot again. This comes after
         # the history was fetched, so that a commit with parents, which is no snapshot, is ruled out without a fetch.
-        compared = self._store.access.base_commit(recorded, fetch=True)
-        is_worktree_snapshot = compared != recorded
+        recorded_or_base = self._store.access.base_commit(recorded, fetch=True)
+        is_worktree_snapshot = recorded_or_base != recorded
         if is_worktree_snapshot:
-            is_source_older = compared != source and is_source_ancestor_of(compared)
+            is_source_older = recorded_or_base != source and is_source_ancestor_of(recorded_or_base)
         if is_source_older is None:
             return _Fork(Relation.UNKNOWN)
         if is_source_older:
             return _Fork(Relation.OLDER)
 
-        source_contains_it = search_history(remote, compared, tips=[source])
+        source_contains_it = search_history(remote, recorded_or_base, tips=[source])
         if source_contains_it:
             return _Fork(Relation.CONTAINS)
-        self._fetch_files(compared)
-        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, compared, source))
+        self._fetch_files(recorded_or_base)
+        return _Fork(Relation.DIVERGED, combined_merge_bases(remote, recorded_or_base, source))
 
     def _fetch_files(self, commit: str) -> None:
         SourceRemote(self._workspace).has_commit(commit)  # This fetches the commit if it is missing.
@@ -265,10 +265,10 @@ def override_loss_warnings(
 def _override_warning(prepared: PreparedEnvironment, override: str, units: list[str]) -> Diagnostic:
     name = prepared.name
     hotfix = override[:12]
-    path = prepared.environment.source.promotion_path
+    promotion_path = prepared.environment.source.promotion_path
     how_to_merge = "merge it"
-    if path:
-        how_to_merge = Sentence("merge it and run ", command("promote", path=path))
+    if promotion_path:
+        how_to_merge = Sentence("merge it and run ", command("promote", path=promotion_path))
     fix: str = Sentence("to keep that commit, ", how_to_merge, ", or run ", command("reconcile", name, source=hotfix))
     if prepared.source.override is not None:
         fix = "to keep its changes, choose a commit that contains them"

@@ -59,12 +59,15 @@ def read_bundle(source: BundleSource, templates: ReleaseTemplates, content: byte
     if not source.has_release:  # a plain manifest file
         manifests = reader.included([source.entry_file], set())
         return Bundle(ReleaseSpec(), tuple(manifests), {}, reader.sources, tuple(reader.warnings))
-    rendered, text = reader.entry(content)
-    spec = read_spec(source.document, rendered, text)
+    rendered_release, entry_text = reader.entry(content)
+    spec = read_spec(source.document, rendered_release, entry_text)
     globs = IncludeGlobs(source.tree, source.entry_file, source.left_out)
     includes = globs.matched((*spec.include, *spec.include_raw), source.document.location)
     raw = {path for glob in spec.include_raw for path in includes[glob]}
-    manifests = [*reader.manifests(text, skipped=[rendered]), *reader.included(_included_files(includes), raw)]
+    manifests = [
+        *reader.manifests(entry_text, skipped=[rendered_release]),
+        *reader.included(_included_files(includes), raw),
+    ]
     return Bundle(spec, tuple(manifests), includes, reader.sources, tuple(reader.warnings))
 
 

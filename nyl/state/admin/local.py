@@ -84,8 +84,8 @@ class LocalWork(Struct, frozen=True):
 
 def local_ref_tips(repository: Repository, refs: StateRefs) -> RefTips:
     """Return the environment's refs in the local repository, whatever created them."""
-    local = list_refs(repository, f"{refs.coordination_folder}/", *refs.state)
-    return RefTips(refs, {ref: commit for ref, commit in local.items() if refs.is_own(ref)})
+    all_refs = list_refs(repository, f"{refs.coordination_folder}/", *refs.state)
+    return RefTips(refs, {ref: commit for ref, commit in all_refs.items() if refs.is_own(ref)})
 
 
 def local_work(access: StateAccess, tips: Mapping[str, str]) -> LocalWork:
@@ -147,7 +147,9 @@ def commits_beyond(repository: Repository, tips: Mapping[str, str], known: Mappi
 
 _DROPPED = "refs/nyl-dropped"
 """Dropped work is kept under this prefix for inspection."""
-_UNTOUCHED = frozenset({"current", "blocked", "held", "pending-teardown", "retained", "drifted", "awaiting-approval"})
+_UNCHANGED_RESULTS = frozenset(
+    {"current", "blocked", "held", "pending-teardown", "retained", "drifted", "awaiting-approval"}
+)
 """Results of units that were not changed."""
 
 
@@ -180,30 +182,30 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     """
     # `git fetch` or another environment's command may have fetched newer tips. Their commits are not local work.
     remote_tips = access.seen.newest_known_tips()
-    own_repository = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
+    clone_refs = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
     work = local_work(access, remote_tips)
     # The local copy has marker refs too. If they remained, the next --local run would report the reset as a
     # rewritten history. They are deleted even without work, because the local refs may have been deleted with Git.
     marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
     if work.is_nothing:
-        own_repository.push(marker_deletions)
+        clone_refs.push(marker_deletions)
         return Dropped()
     local.check_movable()  # Raises if a state ref is checked out.
     commits = commits_beyond(access.repository, work.ahead, remote_tips)
-    records = [parse_transition(access.message(commit)) for commit in commits]
-    _check_other_environments(access, work, records, request)
+    transitions = [parse_transition(access.message(commit)) for commit in commits]
+    _check_other_environments(access, work, transitions, request)
     published_refs = set(access.refs.state) - work.ahead.keys()
     dropped_tips = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published_refs}
     backup_ref = f"{_DROPPED}/{access.refs.environment}/{new_id()}"
     backup = RefUpdate(backup_ref, new=_write_backup(access, request, dropped_tips), expected=None)
     work_deletions = [RefUpdate(ref, new=None, expected=commit) for ref, commit in dropped_tips.items()]
     faults.point("before push of reset")
-    result = own_repository.push([backup, *work_deletions, *marker_deletions])
+    result = clone_refs.push([backup, *work_deletions, *marker_deletions])
     faults.point("after push of reset")
     if not result.accepted:
         raise push_refused(access.refs, result, local.remote.description)
-    units = {*_changed_units(records), *_started_units(work)}
+    units = {*_changed_units(transitions), *_started_units(work)}
     return Dropped(backup_ref, tuple(commits), tuple(sorted(work.runs)), tuple(sorted(units)))
 
 
@@ -237,7 +239,7 @@ def _write_backup(access: StateAccess, request: ResetRequest, dropped: Mapping[s
 def _changed_units(records: Sequence[TransitionRecord]) -> Iterator[str]:
     for record in records:
         for unit, summary in record.units.items():
-            if isinstance(summary, Mapping) and summary.get("result") not in _UNTOUCHED:
+            if isinstance(summary, Mapping) and summary.get("result") not in _UNCHANGED_RESULTS:
                 yield unit
 
 
@@ -363,10 +365,10 @@ def run_updates(work: LocalWork) -> list[RefUpdate]:
 
 def _delete_local_refs(access: StateAccess, published: RefTips) -> None:
     """Delete published local refs unless they moved or are checked out. Remaining copies are harmless."""
-    own_repository = EmbeddedRemote(access.repository)
-    checked_out = own_repository.checked_out(access.refs.state)
+    clone_refs = EmbeddedRemote(access.repository)
+    checked_out = clone_refs.checked_out(access.refs.state)
     updates = [RefUpdate(ref, None, commit) for ref, commit in published.commits.items() if ref not in checked_out]
     try:
-        own_repository.push(updates)
+        clone_refs.push(updates)
     except NylError:
         return
