@@ -93,7 +93,7 @@ def parse_config(listing: bytes) -> GitConfig:
     settings = []
     for scope, entry in zip(fields[::2], fields[1::2], strict=False):
         name, separator, value = entry.partition("\n")
-        settings.append(Setting(scope, name, value if separator else "true"))
+        settings.append(Setting(scope, name, value if separator else "true"))  # A name without `=` means true.
     return GitConfig(tuple(settings))
 
 
@@ -112,6 +112,7 @@ def shared_url(url: str) -> str:
         return posixpath.normpath(unquote(rest))
     if scheme.lower() in ("https", "ssh") and urlsplit(url).port in (None, _DEFAULT_PORTS[scheme.lower()]):
         return _as_https(url)
+    # An SSH URL keeps its user, such as `git@`, and loses only the password.
     return _PASSWORD.sub("", url) if scheme.lower() == "ssh" else without_credentials(url)
 
 

@@ -157,6 +157,7 @@ class SourceTree:
         Results pass through JSON and must not be modified. Change `namespace` whenever the parser's output changes.
         """
         blobs = {path: oid for path in paths if (oid := self._blob_id(path)) is not None}
+        # Filtered files are cached only in memory, by path. The others go through the disk cache, by blob ID.
         by_path = self._parsed_filtered
         for path in blobs:
             content = self._filtered_content(path)

@@ -150,8 +150,8 @@ def skip_if_superseded(inputs: ActionInputs, step: StepReport, process: Surround
     from nyl.action.stages.stage_facts import moved_branch_reason, other_later_pipelines, superseded_reason
 
     reason = superseded_reason(inputs.operation, step.exit, step.report.diagnostics, process)
-    # A moved branch can supersede a step without an error: a plan, or a reconcile that was therefore never started and
-    # reports no environments.
+    # A new commit on the job's branch can also supersede a step that has no error. That applies to a plan, and to a
+    # reconcile that was not started because of the commit, and so reports no environments.
     has_deployed_nothing = inputs.operation is Operation.PLAN or not step.report.environments
     if reason is None and has_deployed_nothing:
         reason = moved_branch_reason(inputs, process)

@@ -57,7 +57,7 @@ _Request = TypeVar("_Request", ReconcileRequest, TeardownRequest)
 
 
 class View(Struct, frozen=True):
-    """Progress and report settings."""
+    """How a command shows its progress and prints its report. `form` is the value of `-o`."""
 
     form: Form = Form.TEXT
     targets: Sequence[Target] = ()
@@ -76,11 +76,11 @@ class View(Struct, frozen=True):
     summary: Callable[[Report], str] | None = None
     """Returns the lines that follow the diagnostics on a terminal."""
     holds_output: bool = False
-    """Whether a terminal shows a tool's progress output only on failure. Plans set it, as the report has the text."""
+    """Whether a terminal shows a tool's output only if the tool fails. Plans set it, as their report has that text."""
     is_data: bool = False
     """Whether the text is data for a program, such as rendered manifests. Masking secrets would corrupt it."""
     is_inert: bool = False
-    """Whether the caller has made GitHub Actions ignore log commands, and forwards `::add-mask::` itself."""
+    """Set by `nyl exec`, which makes GitHub Actions ignore lines such as `::error::` and forwards masks itself."""
     printed: PrintedWarnings = field(default_factory=PrintedWarnings)
     """The warnings that a terminal has shown. Copies of a view share it, so that a second report omits them."""
 
@@ -113,7 +113,7 @@ class _DiagnosticCollector(Struct):
     printed: PrintedWarnings
     diagnostics: list[Diagnostic] = []
     secrets: Callable[[], Sequence[str]] = tuple
-    """Returns the GitHub secrets to mask. A unit's output is already masked."""
+    """Returns the GitHub secrets to mask, by default none. A unit's output is already masked."""
 
     def __call__(self, event: Event) -> None:
         if not isinstance(event, UnitOutput) and (secrets := self.secrets()):
@@ -149,14 +149,14 @@ def perform(
     cancellation: CancellationToken | None = None,
 ) -> Finished:
     """Open the workspace and run an operation with progress. An exception becomes a report of type `kind`."""
-    # These defaults let `present` print an error from any step below. Each is replaced once its step has succeeded.
-    # For example, `targets` stays empty if a report file is not writable, so that the error is not written to it.
+    # Any step in the `try` can fail, and `present` must still print the error. So each result starts with an empty
+    # value. For example, `targets` stays empty if a report file is not writable, and the error is not written to it.
     workspace: Workspace | None = None
     collector: _DiagnosticCollector | None = None
     targets: Sequence[Target] = ()
     environ: Mapping[str, str] = {}
     public_variables: Sequence[str] = ()
-    read_secrets: Callable[[], Sequence[str]] = tuple
+    read_secrets: Callable[[], Sequence[str]] = tuple  # `tuple()` returns no secrets
     is_streamed = False
     try:
         process = surroundings()
@@ -179,7 +179,8 @@ def perform(
                 cancellation=cancellation,
             )
             workspace.spool = Spool()  # moves large texts to a temporary file
-            # Mask secrets in the --verbose trace. This first call also loads them, which may fail and so belongs here.
+            # Mask secrets in the --verbose trace, and from now on in events and the report. The first call of
+            # `secret_values` loads them and may fail, so it must happen inside the `try`.
             hide_values(workspace.secret_values())
             read_secrets = collector.secrets = workspace.secret_values
             report = act(workspace)
@@ -206,7 +207,7 @@ def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
         public_variables=finished.public_variables,
         secrets=finished.secrets,
         is_data=view.is_data,
-        is_quiet=view.is_interactive and view.on_terminal is not None,
+        is_quiet=view.is_interactive and view.on_terminal is not None,  # omits warnings that repeat the report
         printed=view.printed if view.is_interactive else None,
     )
     _print_summary(finished.report, kind, view, finished.environ)
@@ -214,7 +215,11 @@ def present(finished: Finished, kind: ReportKind, view: View) -> Exit:
 
 
 def run_units(act: Callable[[Workspace], Report], kind: ReportKind, view: View) -> Exit:
-    """Run an operation that executes units. A signal cancels it at a safe point."""
+    """Run an operation that executes units. A signal cancels it at a safe point.
+
+    In GitHub Actions, `on_trusted_checkout` rejects a checkout that does not match the pull request's event, and
+    `reporting_approvers` adds NYL-APPROVERS-UNKNOWN warnings to the report.
+    """
     cancellation = CancellationToken()
     with cancelling_signals(cancellation.cancel):
         return run_operation(on_trusted_checkout(reporting_approvers(act)), kind, view, cancellation=cancellation)
@@ -440,7 +445,7 @@ def _report_text(view: View, is_streamed: bool, report: Report) -> str | Iterabl
         return text
     from nyl.report.previews import preview_lines
 
-    return chain(text, preview_lines(report))
+    return chain(text, preview_lines(report))  # if `text` is a string, its characters are the chunks
 
 
 def _print_summary(report: Report, kind: ReportKind, view: View, environ: Mapping[str, str]) -> None:

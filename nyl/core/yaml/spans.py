@@ -69,6 +69,7 @@ def scan_spans(text: str) -> Iterator[Span]:
             flow_depth = 0
             continue
         in_flow = flow_depth > 0
+        # A key or list dash becomes the new parent. A value may continue on further lines, so find its end.
         if not in_flow and (is_key or kind == "item"):
             parent_column = len(line_prefix(text, start))
         elif kind == "block":

@@ -129,7 +129,8 @@ class DeclarationHistory:
                 self._histories[commit] = _History(self._workspace, commit)
             history = self._histories[commit]
             lineage = self._search(unit, history)
-            # `roots` are the parentless commits at which the search ended without finding the unit.
+            # `roots` are the commits at which the search ran out of parents. If a shallow clone hides their parents,
+            # those may still declare the unit.
             if history.is_complete(lineage.roots):
                 return lineage
             del self._histories[commit]  # Its graph lacks the commits that the next fetch adds.
@@ -155,11 +156,12 @@ class DeclarationHistory:
         change. Raises NYL-REMOTE-UNAVAILABLE.
         """
         at_source = _ownership(self.under_any_name(unit, names, source))
-        # First compare the ends of the branch. Without a base, compare with `tip` to find uncommitted changes,
-        # which the search of the commits below does not cover.
+        # First compare the ends of the branch: C with A. Without a base, compare `source` with `tip`. That finds
+        # uncommitted changes, which the search below does not cover.
         starts = bases or [tip]
         if all(_ownership(self.under_any_name(unit, names, commit)) != at_source for commit in starts):
             return True
+        # Equal ends can hide a change, as when B adds the unit and C removes it. So check each commit too.
         refs = self._remote.refs
         for _ in deepening(refs, tip):
             history = _History(self._workspace, tip, *bases)
@@ -169,7 +171,7 @@ class DeclarationHistory:
                 is_ancestor_of_base = search_history(refs, commit, tips=bases)
                 if not is_ancestor_of_base:
                     return True
-            if history.is_complete(tuple(history.graph)):
+            if history.is_complete(tuple(history.graph)):  # No commit of the branch has hidden parents.
                 return False
         return True
 
@@ -189,7 +191,8 @@ class DeclarationHistory:
     def inherited(self, unit: UnitIdentity, retaining: str, other: str) -> bool:
         """Return whether the history of the commit `other` includes the Retain that the unit has in `retaining`.
 
-        It does if `other` descends from `retaining`, or if the unit already had Retain where the two commits forked.
+        If so, a Teardown in `other` was set on purpose, and overrides the Retain. The history includes it if `other`
+        descends from `retaining`, or if the unit already had Retain where the two commits forked.
         """
         base = self.merge_base(retaining, other)
         if base is None:
@@ -240,7 +243,10 @@ class _UnitReader(Struct):
 
 
 class _CommitDeclarations:
-    """The readable declarations of one commit, whose project may be invalid."""
+    """The readable declarations of one commit, whose project may be invalid.
+
+    Units are selected and rendered with the commit's own Environment, or with `environment` if the commit lacks it.
+    """
 
     def __init__(self, workspace: Workspace, environment: Environment, commit: str) -> None:
         self._project = workspace.partial_project_at(commit)
@@ -248,6 +254,7 @@ class _CommitDeclarations:
 
     def declarations(self, unit: UnitIdentity, names: frozenset[str]) -> tuple[Declaration, ...]:
         """Return the documents of the unit's kind that have one of the names, or were renamed from one."""
+        # A renamed document is indexed under several names. Its location removes the duplicates.
         by_location = {each.location: each for name in sorted(names) for each in self._by_name.get(name, ())}
         same_kind = (
             each for each in by_location.values() if (each.api_version, each.kind) == (unit.api_version, unit.kind)

@@ -91,7 +91,7 @@ class RecordedNames:
         if producer.uid in self._names_by_uid:
             return {self._names_by_uid[producer.uid]}
         # Only a reference such as `fromUnit` records a uid. Without a known uid, the names have to decide.
-        if producer.environment not in self.environment_names:
+        if producer.environment not in self.environment_names:  # The producer belongs to another state.
             return set()
         if producer.unit not in self.state.desired:
             new_names = {renamed.unit.name for renamed in self._by_former_name.get(producer.unit, ())}

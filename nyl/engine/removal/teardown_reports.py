@@ -95,8 +95,11 @@ _ACTIONS_BY_STATUS = {
 class Deletions(Struct, frozen=True, dict=True):
     """The units outside the ownership set at the end of a run, or of a plan's dry run.
 
-    `ledger` has the documents as the run leaves them, and so lacks those of a dropped unit. Its row is built from
-    the copies in `record`, or else from those before the run: `settlement.before` (desired) and `before` (observed).
+    For example, a run finds that `db` has left (`settlement`), decides to tear it down (`record`), performs the
+    teardown (`outcome`), and deletes its documents (`ledger`).
+
+    The row of a dropped unit is therefore built from copies of its documents. `record` keeps the last ones. Those from
+    before the run are in `settlement.before` (desired) and `before` (observed).
     """
 
     ledger: Ledger
@@ -110,7 +113,7 @@ class Deletions(Struct, frozen=True, dict=True):
     `having(change)` lists the units whose move is that `LifecycleChange`.
     """
     record: TeardownRecord = field(default_factory=TeardownRecord)
-    """The decision on each leaving unit, its last documents, and whether it is torn down, retained or released.
+    """Each leaving unit's decision, its last documents, and its `effects` entry: teardown, retain or release.
 
     `unused` lists the units that never ran, and `allowed` the dependents that --allow-dependents overrode.
     """
@@ -287,14 +290,17 @@ class Deletions(Struct, frozen=True, dict=True):
         return report
 
     def _imported(self, name: str) -> UnitReport:
-        """Report a unit that a dead run changed. It has no desired document if that run removed it."""
+        """Report a unit that a dead run changed. It has no desired document if that run removed it.
+
+        The verdict is FAILED or UNCERTAIN for a condition, IMPORTED for a new receipt, and otherwise the fallback.
+        """
         observed = self.observed_of(name)
         document = self.ledger.desired_of(name)
         fallback_verdict = _unfinished_result(document) if document else Result.REMOVED
         has_imported_result = name in self.ledger.takeover.imported
         report = imported_report(name, self.kind_of(name), observed, fallback_verdict, imported=has_imported_result)
         if document is None and report.verdict is not Result.IMPORTED:
-            report = replace(report, verdict=Result.REMOVED)  # instead of a failure from before the removal
+            report = replace(report, verdict=Result.REMOVED)  # `observed` may have a failure from before the removal
         return replace(report, run=self.run_of(name))
 
     def _state(self, name: str, running: Mapping[str, str], leaving: Leaving | None) -> UnitReport:
@@ -378,7 +384,7 @@ class Deletions(Struct, frozen=True, dict=True):
         declared_kind = self.settlement.owned.get(name)
         if document is None or declared_kind == (document.unit.api_version, document.unit.kind):
             return document
-        # The unit was removed or changed its kind, so its deletion is pending.
+        # The unit was removed or changed its kind, so return a copy whose hold lists the deletion as pending.
         return with_pending(document, HeldDeclaration(self.source_commit, declared_kind, None))
 
     def _decision(self, name: str) -> TeardownDecision:
@@ -460,7 +466,7 @@ def _teardown_command(document: DesiredUnit) -> str:
 
 
 def _receipt_status(observed: ObservedUnit | None) -> str:
-    """Return the `receipt` field of `nyl status`. Any receipt of such a unit is shown as current."""
+    """Return the `receipt` field of `nyl status`. Outside the ownership set, any receipt is shown as current."""
     return "none" if observed is None or observed.receipt is None else "current"
 
 
@@ -476,8 +482,8 @@ def _planned_deletion(deletions: Deletions, name: str, leaving: Leaving | None) 
     verdict = _ACTIONS_BY_STATUS.get(decision.status, _ACTIONS_BY_EFFECT[effect])
     detail = _planned_detail(deletions, name, verdict)
     report = replace(deletions.recorded_report(name, verdict, detail), reason=_deletion_reason(document, leaving))
-    # A plan decides as if --allow-teardown were given, but its stop must be that of a reconcile without the option.
-    # Such a reconcile reports the missing option, unless the unit waits for an unfinished teardown (TEARDOWN_WAIT).
+    # The plan shows the action TEARDOWN as if --allow-teardown were given. The row's stop must still say what a plain
+    # reconcile reports: that the option is missing, or that the unit waits for an unfinished teardown (TEARDOWN_WAIT).
     needed_options = decision.grant
     needs_allow_teardown = needed_options is not None and needed_options.teardown
     if needs_allow_teardown and report.cause is not Cause.TEARDOWN_WAIT:

@@ -157,10 +157,14 @@ class _NewerComments:
     def __init__(self, planned: Destruction) -> None:
         self._planned = planned
         self._pulls_not_changing_unit = set[int]()
+        """The pull requests that leave the unit as it is on their base, and so cannot have undone an older change."""
         self._pulls_listing_as_pending = defaultdict[ResourceChange, set[int]](set)
+        """In the example, the server's replacement -> {4}."""
         self._reviewed_with_final_values = set[ResourceChange]()
+        """The pending changes that a newer comment showed as they are planned now, such as that replacement."""
 
     def add(self, comment: PlanComment, pending: ShownUnit) -> None:
+        """Remember a comment and its `pending` destructions, before the next older comment is read."""
         reviewed, _ = _reviewed_changes(self._planned, comment, pending, self._overwriters_of(comment))
         self._reviewed_with_final_values.update(reviewed.resources)
         for change in pending.resources:
@@ -233,9 +237,10 @@ def undeployed_commits(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Se
 def _without_runs_awaiting_retry(commits: Sequence[Commit], runs: Sequence[UnitRun]) -> Sequence[UnitRun]:
     """Drop the latest runs that failed and were not rolled back, because their retry still needs the comments.
 
-    If the run of commit B failed, it is dropped. If a later run deployed the older commit A, B was rolled back and its
-    run stays. A run's position is 0 at the branch's tip, and higher for older commits.
+    Suppose that the runs of commits C and B failed, and that of A succeeded. The result starts at the run of A. If
+    a later run deploys A again, C was rolled back, so its run stays, as do all earlier runs.
     """
+    # Go back in time to the first run that stays. A position is 0 at the branch's tip, and higher for older commits.
     later_run_position = 0
     for index, run in enumerate(runs):
         position = _count_newer_commits(commits, run)
@@ -253,8 +258,8 @@ def _count_newer_commits(commits: Sequence[Commit], run: UnitRun) -> int:
     if run.source not in ids:
         return by_time
     by_source = ids.index(run.source)
-    # A killed run is not recorded, and may have deployed any commit that was merged before a rollback. The rollback
-    # therefore uses up the comments of all those commits.
+    # Suppose that the run of B is killed, so that `runs` lacks it, and a rollback then deploys A. B may have been
+    # deployed, so its comment must not count again. A rollback therefore also uses up all commits before its time.
     return min(by_source, by_time) if run.is_override else by_source
 
 

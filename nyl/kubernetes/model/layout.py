@@ -37,7 +37,7 @@ INDEX_PATH = "_nyl/index.json"
 CATALOG_FOLDER = "_nyl/catalog"
 """The catalog's directory, which one parent Application syncs."""
 NAMESPACES_FOLDER = "_nyl/namespaces"
-"""The directory of the shared Namespaces with a `Dedicated` owner, each of which has a separate Application."""
+"""The directory of the Namespaces that `spec.sharedNamespaces` gives to a separate, `Dedicated` Application."""
 PLACEHOLDER = ".gitkeep"
 """The only file of a Release without objects. Argo CD cannot sync an Application whose directory is missing."""
 _CRDS = "crd"
@@ -108,6 +108,7 @@ def object_keys(paths: Mapping[_File, tuple[str, str]]) -> dict[_File, ObjectKey
     """Identify the object in each of a target's files. The caller chooses the keys of `paths`, which the result keeps.
 
     Each value has the file's `manifest_path`, and the destination namespace of the Application that syncs the file.
+    For example, `("service/web.yaml", "prod")` becomes `ObjectKey("service", "prod", "web.yaml")`.
     """
     # A CRD is named `<plural>.<group>`, as in `crd/widgets.example.com.yaml`.
     crds = (path.removeprefix(f"{_CRDS}/") for path, _ in paths.values() if path.startswith(f"{_CRDS}/"))

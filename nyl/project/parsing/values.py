@@ -358,7 +358,7 @@ def unknown_group_fix(kind: str, api_version: str) -> str:
     closest = nearest(api_version, BUILT_IN_GROUPS)
     expected = _api_version_of(kind)
     if not expected:
-        # `_api_version_of` knows every kind of `k8s.nyl/v1`, so that group would be the wrong suggestion here.
+        # `_api_version_of` knows every kind of `BUNDLES`, so that group would be the wrong suggestion here.
         expected = closest if closest and closest != BUNDLES else UNITS
     return f"write `apiVersion: {expected}`, or use another API group if the document is not meant for nyl"
 

@@ -99,6 +99,7 @@ def copy_renamed(
         files_by_ref[half.ref] |= _files(source, target, half)
         files_by_ref[half.ref] |= rewritten_files | record_files(paths, renamed)
     message = format_transition(renamed.headline, renamed.summary, renamed.trailers)
+    # Write one commit per ref. Its parents are the target's tip, if there is one, and the source's commits.
     commit_specs = []
     for ref, new_files in files_by_ref.items():
         tip = tips.at(ref)
@@ -191,7 +192,7 @@ def _is_mirror(source: StateAccess, target: StateAccess, tips: RefTips, snapshot
         tip = tips.at(half.ref)
         if tip is None or source.repository.resolve(tip) is None:
             return False
-        return source.seen.contains(half.commit, ancestor=tip)  # Whether `tip` is in the commit's history.
+        return source.seen.contains(half.commit, ancestor=tip)
 
     return all(map(is_contained, _halves(target, snapshot)))
 

@@ -56,11 +56,15 @@ class Released(Struct, frozen=True):
 
 
 class OwnRefs:
-    """The lease, run and signals refs of the run that holds an environment."""
+    """The lease, run and signals refs of the run that has an environment's lease.
+
+    `grant` is the result of taking the lease: the first position, the fetched `tips`, and the dead `runs` to import.
+    """
 
     def __init__(self, access: StateAccess, request: RunRequest, grant: Grant, snapshot: StateSnapshot) -> None:
         signals = grant.tips.of_runs(RunRefKind.SIGNALS).get(request.run)
-        # These fields reach the run ref with the first checkpoint.
+        # The first checkpoint pushes these fields. If this run dies, an import uses them to order its results: they
+        # are newer than those of the runs in `after`, and older than any change since `read_observed`.
         run = replace(
             grant.position.run,
             read_observed=snapshot.observed_commit,
@@ -117,7 +121,7 @@ class OwnRefs:
             ]
         )
         # Pushing the signals ref to its current commit makes the push fail if new holds have arrived.
-        # Git cannot assert that an untouched ref is absent, so a deleted signals ref is recreated.
+        # A push checks only the refs that it updates, so a missing signals ref is created, at `run_commit`.
         signals = before.signals_commit or run_commit
         position = Position(lease, run, lease_commit, run_tip=run_commit, run_commit=run_commit, signals_commit=signals)
         self.attempt(position)
@@ -136,8 +140,7 @@ class OwnRefs:
     def adopt(self, position: Position, recorded: bool = True) -> None:
         """Move to the position of a push that succeeded, and treat the pending results as pushed.
 
-        `recorded` is whether this push added something for a later run to import, which a transition commit does not.
-        If it is true, the property `recorded` is true from then on.
+        Pass `recorded=False` if the push added nothing for a later run to import, as with a transition commit.
         """
         self.position = position
         self._has_pushed_progress = self._has_pushed_progress or recorded
@@ -201,13 +204,16 @@ class OwnRefs:
         self._has_pushed_progress = True
 
     def _save_results(self, tips: RefTips) -> bool:
-        """Push the results to the run ref without the lease, marked finished. Return whether the ref has them."""
+        """Push the results to the run ref and mark it finished, so that the lease's next holder can import them.
+
+        Return whether the ref has the results. This push does not need the lease.
+        """
         ref = self._access.refs.run(self._request.run)
         if not self.recorded:
             self._delete_empty_run_ref(ref, tips)
             return False
         if not self.pending:
-            # An import deletes the run ref. Without a new result, do not bring the imported ones back.
+            # All results were pushed before. If the ref is gone, an import has taken them, so do not recreate it.
             if tips.at(ref) is None:
                 return False
             is_marked_finished = self.position.run.state is RunState.FINISHED
@@ -218,7 +224,7 @@ class OwnRefs:
             finished = self.finish()
             result = self._access.push([RefUpdate(ref, new=finished.run_tip, expected=tips.at(ref))], "saved results")
             if not result.accepted:
-                tips = self._access.look()
+                tips = self._access.look()  # Fetch, because the push may have succeeded without a response.
             if result.accepted or tips.at(ref) == finished.run_tip:
                 self.adopt(replace(finished, run_commit=finished.run_tip))
                 return True
@@ -335,10 +341,12 @@ class LeaseRelease:
         raise contended(self._access.refs, _RELEASE_ATTEMPTS)
 
     def _is_released(self, tips: RefTips, new_run_commit: str | None, sent_lease_commits: set[str | None]) -> bool:
-        """Check whether a push succeeded despite a lost response, or the next holder has already cleaned up."""
+        """Check whether the fetched `tips` show that the lease is released, although no response has said so."""
         position = self._own.position
+        # After the transition commit, another run may take the lease. Any change of the ref then counts as a release.
         if self.landed and tips.lease != position.lease_commit:
             return True
+        # Otherwise, the lease and the run ref must have the values that one of the attempts pushed.
         run_ref = self._access.refs.run(position.run.run)
         return tips.lease in sent_lease_commits and tips.at(run_ref) == new_run_commit
 
