@@ -106,7 +106,9 @@ def make_map(pairs: Iterable[tuple[Value, Value]]) -> dict[str, Value]:
     """Build a map. A later value replaces an earlier one only if its key is certain."""
     candidates: dict[str, list[Value]] = {}
     for key, value in pairs:
-        for option in options(key):
+        # In a set, each possible key gets the whole choice as its value, so `for_each` would take quadratic time.
+        has_too_many_options = len(options(key)) > _MAX_COMBINATIONS
+        for option in options(ANY if has_too_many_options else key):
             # If the key is `a` or `b`, neither is certain to exist. The suffix `ANY` marks both as uncertain.
             name = text(option) + (ANY if isinstance(key, Choice) else "")
             if is_known(name):

@@ -14,6 +14,7 @@ from nyl.units.inputs import DeclaredSource, DiscoveredInputs
 from nyl.units.source_tree import SourceTree
 from nyl.units.terraform.analysis.configuration import UNKNOWN, read_module
 from nyl.units.terraform.analysis.input_discovery import discover_inputs
+from nyl.units.terraform.analysis.values import ANY, either, to_set
 
 A, B, C = "data/a.json", "data/b.json", "data/sub/c.txt"
 DATA = {A: "a", B: "b", C: "c", "README.md": ""}
@@ -247,3 +248,12 @@ def test_the_cached_archive_warning_ends_when_files_are_listed_or_the_source_is_
             return bool(discover_inputs({"source": {"path": "app"}, **spec}, "tofu", source, source).warnings)
 
     assert [warns({}), warns({}), warns({}, files=["app"]), warns({"out/app/a": ""})] == [True, True, False, False]
+
+
+def test_a_large_computed_set_has_one_instance_that_reads_the_files_of_all() -> None:
+    """An instance for each possible key would have to evaluate every possible value."""
+    names = ["a", *(f"n{number}" for number in range(300))]
+    assert len(to_set({ANY: either(names)})) == 1
+    for_each = f"toset([for name in {json.dumps(names)} : name])"
+    main = f'resource "x" "y" {{\n  for_each = {for_each}\n  z = try(file("../data/${{each.value}}.json"), "")\n}}\n'
+    assert added(main) == {A}
