@@ -211,7 +211,7 @@ class DisplayMasker(Masker):
         self.portable = Masker(secrets._known.secrets)
         """Gives the same result in every CI job, because it omits the secret variables, which differ between jobs."""
         self.unhashable = Masker(secrets._known.secrets)
-        """Masks an address before `mask_address` hashes it. It has the secrets, and those members that `hide` adds."""
+        """Masks an address before `mask_address` hashes it. It has the secrets, and their parts that `hide` adds."""
         self._names = names
         self._cached = _CombinedSecrets(own=self._known, requested=(), combined=self._known)
 
@@ -224,9 +224,10 @@ class DisplayMasker(Masker):
         """Mask values in text and in resource addresses, but allow them in outputs."""
         super().add(*values)
         self.portable.add(*values)
-        # Suppose that a secret is `{"pin": "4711"}`, and Terraform reports `4711` as sensitive. It must not be hashed.
-        secrets_and_members = {text for secret in self.secrets._known.secrets for text in _with_members(secret)}
-        self.unhashable.add(*secrets_and_members.intersection(values))
+        # Suppose that a secret is `pin: 4711`, and Terraform reports `4711` as sensitive. It must not be hashed.
+        # Members are searched too, because JSON may escape their characters.
+        secrets = [text for secret in self.secrets._known.secrets for text in _with_members(secret)]
+        self.unhashable.add(*(value for value in values if any(value in secret for secret in secrets)))
 
     def hide_variables(self, values: Iterable[str], names: Collection[str] = ()) -> None:
         """Mask the values of secret variables in text only, unless they are part of one of the `names`."""

@@ -234,7 +234,7 @@ def test_an_address_stays_unique_and_ignores_the_secrets_of_other_units() -> Non
     assert masked("eu-west-1", {"OTHER": "eu-west-1"}) == 'dns.a["eu-west-1"]'
 
 
-@pytest.mark.parametrize("secret", ["orders", '["orders", "search"]'])
+@pytest.mark.parametrize("secret", ["orders", '["orders", "search"]', "orders,search", "name: orders"])
 def test_a_key_from_a_secret_gets_no_suffix_even_if_terraform_marks_it_as_sensitive(secret: str) -> None:
     masker = tool_masker([secret], {}, (), ())
     masker.hide("orders", "invoices")
