@@ -14,9 +14,10 @@ _HIDDEN = "(hidden by nyl, because it can contain sensitive values)"
 _NOTICE = f"    # {_HIDDEN}".encode()
 
 # The tool wraps a plan's errors, so any space can be a line break.
-_INVALID_OBJECT = re.compile(r""":\s+Invalid\s+value:\s+(?="\{|"map\[|[\w.&*]*[{\[])""")
+_INVALID_OBJECT = re.compile(r""":\s+Invalid\s+value:\s+(?="\{(?!\{)|"map\[|[\w.&*]*[{\[])""")
 """Precedes an object in JSON, in a string, or in Go's syntax, which servers before Kubernetes 1.34 use."""
 _TOKEN = re.compile(r'"(?:\\.|[^"\\])*"?|[{}\[\]:]', re.DOTALL)
+_END_OF_WORD = re.compile(r"[.,;]?\s")
 _UNQUOTED_VALUES = (
     re.compile(r"(\bmap:\s+)map\[.*?\](?=\s+does\s+not\s+contain\s+declared\s+merge\s+key)", re.DOTALL),
     re.compile(r"(order\s+in\s+patch\s+list:\s+)\[.*?\](?=\s+doesn't\s+match\s+\$setElementOrder)", re.DOTALL),
@@ -42,7 +43,10 @@ def without_quoted_objects(error: str) -> str:
 
 
 def _end_of_object(error: str, start: int) -> int:
-    """Return the position of the colon before the reason. A truncated object ends with the text."""
+    """Return the position after an object. A truncated object ends with the text.
+
+    The API server puts a colon before its reason. Other errors, such as a variable's validation, may not.
+    """
     depth = 0
     for token in _TOKEN.finditer(error, start):
         if token[0] in ("{", "["):
@@ -51,6 +55,9 @@ def _end_of_object(error: str, start: int) -> int:
             depth -= 1
         elif token[0] == ":" and depth <= 0:
             return token.start()
+        # In Go's syntax, the object continues after its type's brackets, as in `map[string]string{"a":"b"}`.
+        if depth == 0 and _END_OF_WORD.match(error, token.end()):
+            return token.end()
     return max(start, len(error.rstrip("\n")))
 
 

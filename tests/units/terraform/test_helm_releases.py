@@ -97,9 +97,16 @@ def test_each_of_several_errors_keeps_its_reason():
     assert without_quoted_objects(TOGETHER) == " && ".join(message % HIDDEN for message, _ in ERRORS.values())
 
 
-def test_an_invalid_name_stays_visible():
-    error = 'Service "Web_1" is invalid: metadata.name: Invalid value: "Web_1": must match [a-z]{1,63}'
+@pytest.mark.parametrize("name", ["Web_1", "{{ .Values.name }}"])
+def test_an_invalid_name_stays_visible(name):
+    error = f'Service "{name}" is invalid: metadata.name: Invalid value: "{name}": must match [a-z]{{1,63}}'
     assert without_quoted_objects(error) == error
+
+
+@pytest.mark.parametrize("quoted", [ERRORS[kind][1] for kind in ("job", "map in Go's syntax", "list", "patch")])
+def test_a_reason_without_a_colon_stays_visible(quoted):
+    error = "zones: Invalid value: %s. Use a or b.\n\nThis was checked by the validation rule at main.tf:6,3-13."
+    assert without_quoted_objects(error % quoted) == error % HIDDEN
 
 
 @pytest.mark.parametrize("kind", ["job", "patch"])
