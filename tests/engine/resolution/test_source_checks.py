@@ -375,11 +375,15 @@ def test_a_commit_that_lacks_deployed_commits_is_rejected(
     follows: Follows, facts: Facts, expected: Rollback | None
 ) -> None:
     comparison = SimpleNamespace(
-        follows=follows, workspace=SimpleNamespace(is_local=False), deployed=facts, **asdict(facts)
+        follows=follows,
+        workspace=SimpleNamespace(is_local=False),
+        deployed=facts,
+        is_history_unavailable=facts.is_older is None,
+        **asdict(facts),
     )
     assert _ROLLBACK_RULES[follows](comparison) is expected
 
 
 def test_an_offline_checkout_without_the_deployed_history_needs_no_branch() -> None:
-    comparison = SimpleNamespace(follows=ANY, workspace=SimpleNamespace(is_local=True), is_older=None)
+    comparison = SimpleNamespace(follows=ANY, workspace=SimpleNamespace(is_local=True), is_history_unavailable=True)
     assert _ROLLBACK_RULES[ANY](comparison) is Rollback.UNKNOWN
