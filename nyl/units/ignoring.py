@@ -1,7 +1,7 @@
 """Match paths against ignore files with `.dockerignore` semantics.
 
 Patterns are relative to the context directory. Later patterns override earlier ones, and a pattern that matches a
-directory applies to its contents. For example, `docs` followed by `!docs/api.md` ignores all other files in `docs`.
+directory applies to its contents. For example, `data` followed by `!data/a.csv` ignores all other files in `data`.
 """
 
 import posixpath
