@@ -254,9 +254,11 @@ class ClaimGuard:
             self._other_states = dict(_other_environments(self._states, self._loader.environment))
             return
         candidates = request.declared.candidates(request.wanted)
-        competing = {unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)}
+        competing_environments = {
+            unit.environment for unit in candidates if rules.shared_resource(request.wanted, unit.claims)
+        }
         declared_environments = self._loader.workspace.worktree.declared.keys()
-        for name in competing & self._other_states.keys() & declared_environments:
+        for name in competing_environments & self._other_states.keys() & declared_environments:
             self._other_states[name] = _environment_claimants(self._states, name)
 
     def can_release(self, name: str) -> bool:
@@ -268,10 +270,10 @@ class ClaimGuard:
         if rules.is_new_to(request.unit, request.wanted):
             # The unit has neither reserved nor used the resources, so it does not matter whether they have an owner.
             return True
-        owners = [unit for unit in self._units_of_other_states() if rules.established(unit.claims)]
+        other_owners = [unit for unit in self._units_of_other_states() if rules.established(unit.claims)]
 
         def has_owner(claims: Claims) -> bool:
-            return any(rules.shared_resource(claims, owner.claims) for owner in owners)
+            return any(rules.shared_resource(claims, owner.claims) for owner in other_owners)
 
         used = rules.established(request.unit.claims)
         if not has_owner(request.wanted):
@@ -301,22 +303,24 @@ class ClaimGuard:
             request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
             if error := self._conflict_error(request):
                 return error
-            added = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
-            if error := rules.duplicate_error(replace(recorded, claims=added), declared.candidates(added)):
+            added_claims = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
+            if error := rules.duplicate_error(
+                replace(recorded, claims=added_claims), declared.candidates(added_claims)
+            ):
                 return error
             dropped = self._dropped_claims(recorded, declared, source_commit)
             return rules.dropped_claims_warning(recorded, dropped)
 
     def _dropped_claims(self, recorded: Claimant, declared: ClaimIndex, commit: str) -> list[str]:
         """Return the claims of a recorded script that no declaration has any longer."""
-        names = recorded.claims or {}
-        claimed: dict[str, str | None] = {}
-        for other in declared.candidates(names):
-            claimed |= dict.fromkeys(other.claims or (), ABSENT)
+        recorded_names = recorded.claims or {}
+        still_claimed: dict[str, str | None] = {}
+        for other in declared.candidates(recorded_names):
+            still_claimed |= dict.fromkeys(other.claims or (), ABSENT)
         for unit in self._rendered_units(commit).values():
             if unit.kind == SCRIPT_KIND:
-                claimed |= rules.named_claims(unit.spec)
-        return [name for name in names if not rules.shared_resource({name: ABSENT}, claimed)]
+                still_claimed |= rules.named_claims(unit.spec)
+        return [name for name in recorded_names if not rules.shared_resource({name: ABSENT}, still_claimed)]
 
     # Possible successors of a leaving unit
 
@@ -355,9 +359,9 @@ class ClaimGuard:
         Units that HEAD declares, but the source commit does not, are left out. Reading their claims would run their
         code, which this environment does not trust yet.
         """
-        before = self._declared_at(leaving.source_commit)
+        declared_at_last_run = self._declared_at(leaving.source_commit)
         declared = self._declared_at(source_commit)
-        return rules.unproven_units(unit, before, declared.values(), self._all_owners())
+        return rules.unproven_units(unit, declared_at_last_run, declared.values(), self._all_owners())
 
     def plan_teardown(self, document: DesiredUnit, ledger: Ledger, source_commit: str, find: FindClaims) -> None:
         """Like `request`, but for a teardown that is only planned.
@@ -395,14 +399,14 @@ class ClaimGuard:
         if request.work is not Work.TEARDOWN or _is_teardown_by_command(document):
             return None
         unit = request.unit
-        before = self._declared_at(document.source_commit)
+        declared_at_last_run = self._declared_at(document.source_commit)
         owners = self._all_owners()
         # 1. A new unit has not run yet, and has the same name or source, or claims that are unknown or were refused.
         not_run_yet = [other for other in request.declared if other.declaration not in self._assumed_to_run_first]
-        if error := rules.successor_error(unit, before, not_run_yet, owners):
+        if error := rules.successor_error(unit, declared_at_last_run, not_run_yet, owners):
             return error
         # 2. `read_successors` could not read the claims of a new unit that has no receipt or established claim yet.
-        for new in rules.unproven_units(unit, before, request.declared, owners):
+        for new in rules.unproven_units(unit, declared_at_last_run, request.declared, owners):
             if new.environment != unit.environment:
                 continue  # This job is not expected to have another environment's credentials.
             claims_or_reason = self._successor_claims.get(new.declaration)
@@ -437,7 +441,7 @@ class ClaimGuard:
 
     def _teardown_conflict(self, request: Request, owners: list[Claimant], declared: list[Claimant]) -> NylError | None:
         if request.unit.is_script:
-            declared = [other for other in declared if not self._is_later_name(other, request)]
+            declared = [other for other in declared if not self._is_renamed_at_head(other, request)]
         users = (*owners, *declared, *self._refused_units(), *self._successors_with_claims(request))
         return rules.teardown_error(request.unit, request.wanted, users, in_preview=self._is_preview)
 
@@ -457,7 +461,7 @@ class ClaimGuard:
             return owner
         return rules.without_dropped_claims(owner, self._rendered_units(request.source_commit))
 
-    def _is_later_name(self, declared: Claimant, request: Request) -> bool:
+    def _is_renamed_at_head(self, declared: Claimant, request: Request) -> bool:
         """Return whether `declared` is the requesting unit itself, renamed at HEAD but not yet in the source commit."""
         is_rename = declared.environment == request.unit.environment and request.unit.name in declared.former_names
         return is_rename and declared.declaration not in self._declared_at(request.source_commit)

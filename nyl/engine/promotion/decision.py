@@ -127,8 +127,8 @@ class Search(Struct, frozen=True, dict=True):
     @property
     def previous(self) -> PromotionRecord | None:
         """The promotion that the next one follows: `record`, or after a rename the record of the path's former name."""
-        removed = (record for name, record in self.records.items() if name not in self.declared_paths)
-        return self.record or next(iter(records_of(self.path, removed, self.declared_paths)), None)
+        of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
+        return self.record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
 
     @property
     def requirements(self) -> Requirements:
@@ -218,22 +218,22 @@ class Search(Struct, frozen=True, dict=True):
         commit = state.settled.source_commit
         values = available_values(self.path, state)
         version = Version(commit, None if values is None else serialized_values(values))
-        found = self.stages.rejections(self.path, version, state) if self.stages else ()
+        from_stages = self.stages.rejections(self.path, version, state) if self.stages else ()
         # `found` judges by source commit. A `fail` that is stored with the state's own receipts counts too, even if it
         # was recorded for another commit, or another deployment of this commit has passed since.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)
-            for each in found
+            for each in from_stages
             if isinstance(each, FailedAttestation) and each.environment == source
         }
-        failed = failures(state) - already_found
+        only_in_state = failures(state) - already_found
         stored_failures = [
             FailedAttestation(source, each.scope, each.name, commit, each.at)
             for each in recorded_evidence(state)
-            if (each.scope, each.name) in failed
+            if (each.scope, each.name) in only_in_state
         ]
-        return (*stored_failures, *found)
+        return (*stored_failures, *from_stages)
 
     def blocking(self, rejections: Iterable[Rejection]) -> tuple[Rejection, ...]:
         """Return the rejections that neither --allow-rejected nor --ignore-attestation overrides."""
@@ -475,8 +475,8 @@ def _no_evidence(search: Search) -> NylError:
         )
         in_workflow = f"start the workflow again, and set `revision` to a commit that {source} has deployed"
         fix = Sentence(Phrase(on_terminal, in_workflow=in_workflow))
-        if search.stages and (record_it := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
-            fix = Sentence(record_it, "; otherwise, ", fix)
+        if search.stages and (record_commit_fix := unrecorded_commit_fix(search.stages.workspace.worktree, source)):
+            fix = Sentence(record_commit_fix, "; otherwise, ", fix)
     else:
         newer = f" newer than that of promotion {search.record.sequence}" if search.record else ""
         message = f"Environment {source} has no completely deployed version{newer}."

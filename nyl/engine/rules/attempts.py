@@ -182,16 +182,16 @@ def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: 
 
     `previous` is the unit's recorded document. If the unit may have resources, its last success and attempts are kept.
     """
-    attempts = _attempts_after(observed.receipt if observed else None, started=True)
+    attempts = _empty_attempts_after(observed.receipt if observed else None, started=True)
     # `document` may already be a start record, as when a dead run is imported.
     producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
-        earlier = attempts_of(previous, observed)
+        earlier_attempts = attempts_of(previous, observed)
         attempts = replace(
             attempts,
             succeeded=last_success(previous, observed),
-            other_teardown=_changes_teardown(previous, document) or earlier.other_teardown,
-            versions=earlier.versions,
+            other_teardown=_changes_teardown(previous, document) or earlier_attempts.other_teardown,
+            versions=earlier_attempts.versions,
         )
         producers = (*producers_of(previous, observed), *producers)
     attempts = replace(attempts, source_commit=document.source_commit, producers=tuple(dict.fromkeys(producers)))
@@ -211,9 +211,9 @@ def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> 
     if document.unit.kind != SCRIPT_KIND or not attempts.started:
         return document
     inputs = teardown_inputs(document.spec)
-    other_documents = (each for each in attempts.versions if teardown_inputs(each.spec) != inputs)
-    short_copy = replace(document, attempts=None, inputs=replace(document.inputs, files=()))
-    return replace(document, attempts=replace(attempts, versions=(*other_documents, short_copy)))
+    other_copies = (each for each in attempts.versions if teardown_inputs(each.spec) != inputs)
+    copy_without_files = replace(document, attempts=None, inputs=replace(document.inputs, files=()))
+    return replace(document, attempts=replace(attempts, versions=(*other_copies, copy_without_files)))
 
 
 def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
@@ -316,7 +316,7 @@ def _with_safeguards(spec: Data, newest: Data) -> dict[str, Any]:
     return kept | {name: newest[name] for name in _SAFEGUARDS if name in newest}
 
 
-def _attempts_after(receipt: Receipt | None, *, started: bool) -> Attempts:
+def _empty_attempts_after(receipt: Receipt | None, *, started: bool) -> Attempts:
     """Return empty attempts that name the receipt which they follow."""
     return Attempts(started, receipt.run, receipt.execution_key) if receipt else Attempts(started)
 
@@ -326,8 +326,8 @@ def _stored_attempts(document: DesiredUnit, receipt: Receipt | None) -> Attempts
     attempts = document.attempts
     if attempts is None or document.unit.uid is None:
         return None
-    latest = (receipt.run, receipt.execution_key) if receipt else ("", "")
-    return attempts if (attempts.receipt_run, attempts.receipt_key) == latest else None
+    present_receipt = (receipt.run, receipt.execution_key) if receipt else ("", "")
+    return attempts if (attempts.receipt_run, attempts.receipt_key) == present_receipt else None
 
 
 def _inferred_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> Attempts:
@@ -336,7 +336,7 @@ def _inferred_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> 
     # A unit without a uid has never run, or was torn down. With a uid but no receipt, it may have started.
     ran_without_success = receipt is None and document.unit.uid is not None
     started = ran_without_success and not _was_refused_every_claim(document, observed)
-    return _attempts_after(receipt, started=started)
+    return _empty_attempts_after(receipt, started=started)
 
 
 def _observed_shows_effects(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
