@@ -93,7 +93,7 @@ def merged(group: Sequence[Diagnostic]) -> Diagnostic:
     first, *others = group
     if not others:
         return first
-    if all(each.environment == first.environment for each in others):
+    if all(each.environment == first.environment for each in others):  # several units of one environment
         return replace(first, unit=enumerated(sorted(each.unit or "" for each in group), _MAX_SUBJECTS))
     subjects = sorted("/".join(filter(None, (each.environment, each.unit))) for each in group)
     return replace(first, environment=None, unit=enumerated(subjects, _MAX_SUBJECTS))

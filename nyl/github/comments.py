@@ -192,7 +192,8 @@ class _Thread:
     def create(self, body: str) -> Upserted:
         """Create the comment, in at most two attempts.
 
-        GitHub may have created it even if its response is unclear, so look for the comment before trying again.
+        GitHub may have created it even if its response is unclear. `ask` would simply retry, so use `send`, and look
+        for the comment before trying again.
         """
         retried = False
         while True:

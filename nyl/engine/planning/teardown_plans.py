@@ -91,6 +91,7 @@ def _plan_environment(
     permissions: Permissions,
 ) -> Job[EnvironmentReport]:
     """Plan the teardown of the `named` units, or of all for None. Raises NylError where `nyl teardown` would."""
+    # 1. Load the state.
     workspace = invocation.workspace
     store = invocation.states.store(environment)
     snapshot = store.read()
@@ -98,25 +99,29 @@ def _plan_environment(
     ledger = load_ledger(store, snapshot, units={}, now=workspace.clock.now())
     recorded_units = RecordedUnits(workspace, environment.name, store.access.repository, revision)
 
+    # 2. Add the request.
     lifecycle = _request_in_memory(invocation, environment, ledger, recorded_units, named, permissions)
     # `--unit db` destroys `db` even if it has `deletionPolicy: Retain`. If `db` will be created again, its consumers do
     # not prevent the teardown either. Both cases get a warning.
     forced_teardown_warnings = tuple(request_warnings(ledger, named or frozenset()))
-    # `preview` decides whether each teardown could start, and stores the decisions in `lifecycle`. Nothing runs, so
-    # `deletions` collects them with an empty outcome.
+
+    # 3. Decide whether each teardown could start. `preview` is a dry run, unrelated to preview environments. It stores
+    # its decisions in `lifecycle`, and `deletions` returns them. The outcome is empty, because nothing has run.
     teardowns = lifecycle.agenda(ledger, only=named)
     teardowns.preview()
     deletions = lifecycle.deletions(ledger, RunOutcome())
     wait_warnings = _wait_warnings(environment.name, deletions, named, revision)
 
+    # 4. Make a row from each decision. `leaving` would explain why the source no longer selects a unit, which does not
+    # apply to a request. `shown` then adds the driver's plan, or its error, to the row.
     rows = [row for row in planned_deletions(deletions, leaving={}).values() if named is None or row.unit in named]
     units_to_plan = plannable_teardowns(recorded_units, deletions, rows)
     driver_plans = yield from collect_driver_plans(invocation, recorded_units, units_to_plan)
     rows = [driver_plans.shown(row) for row in rows]
-    if recorded_units.source_commit:
+    if recorded_units.source_commit:  # --source was given
         rows = [replace(row, teardown_commit=recorded_units.source_commit) for row in rows]
 
-    # A teardown that cannot start destroys nothing, so `without_refused` drops the warning that it is forced.
+    # A teardown that cannot start destroys nothing, so `without_refused` drops its warning from step 2.
     denied_by_policy = [row.unit for row in rows if driver_plans.is_denied(row.unit)]
     cannot_start = rejected_teardowns(deletions.record.decisions, denied_by_policy)
     return EnvironmentReport(

@@ -85,18 +85,19 @@ def problems_of(
 class ProjectCheck:
     """Checks environments individually, then the dependencies between them.
 
-    Call `problems` for each environment first, as `problems_of` does. Then call `cycle` for dependency cycles, and
-    `promotions` and `path_warnings` for the PromotionPaths. These and the other results, such as `units` and `order`,
-    start from the environments that were passed to `problems`.
+    Call `problems` for each environment first, as `problems_of` does. That makes it a *checked* environment. The other
+    results cover the checked environments: `cycle` finds dependency cycles, `promotions` and `path_warnings` check the
+    PromotionPaths, and `units` and `order` describe the environments.
 
-    If `tree` provides the repository's files, drivers derive two more kinds of dependencies from the units' files:
+    `folder` is the project's directory in the repository. The arguments from `tree` on concern the dependencies that
+    drivers derive from the units' files. If `tree` provides the repository's files, there are two kinds:
 
     * On a directory, as with Terragrunt's `dependency` blocks.
     * On a resource that a unit reads, as with `terraform_remote_state`. These never cause an error, and `infers=False`
       skips them.
 
     A unit's files may be in another revision or in a submodule. Pass `workspace` to fetch those. Otherwise they are
-    left out, and `repository` identifies the project's own URL. `folder` is the project's directory in the repository.
+    left out, and `repository` identifies the project's own URL.
     """
 
     def __init__(
@@ -334,13 +335,14 @@ def declared_claimants(
 def _claimant(
     project: Project, directory: str, tree: _Tree, environment: str, unit: RenderedUnit, driver: Driver
 ) -> Claimant:
+    """Ask the driver for a unit's claims, and give it the unit's source directories, such as a Terraform module."""
     claims = None
-    # The path and a content digest of each source directory, such as a Terraform module. A teardown uses them to
-    # recognize a renamed unit.
+    # The path and a content digest of each directory. A teardown uses them to recognize a renamed unit.
     source_identities = set[str]()
     with suppress(NylError):  # An invalid unit's claims stay unknown.
         # A source field with its own revision reads another commit, whose files are not in `tree`.
         local_fields = [field for field in inputs_of(unit, driver).sources if field.revision is None]
+        # For example, `/source` -> (the tree, `infra/db`).
         paths = {field.pointer: (tree(), rooted(directory, field.path)) for field in local_fields}
         for source_tree, path in paths.values():
             content_digest = digest(sorted(entry.oid for _, entry in source_tree.entries.under(path)))
@@ -385,8 +387,8 @@ def static_claims(unit: RenderedUnit, driver: Driver, source: ClaimSource) -> Cl
 
 
 def claim_namespace(driver: Driver | None) -> object:
-    """Return a driver's `claims` method. Drivers that share it, like Terraform and OpenTofu, name resources alike."""
-    return getattr(type(driver), "claims", None)
+    """Return a key that is equal for drivers that name resources alike, such as Terraform and OpenTofu."""
+    return getattr(type(driver), "claims", None)  # Such drivers share this method.
 
 
 def claim_problems(claimants: Iterable[Claimant], environments: Collection[str]) -> tuple[Diagnostic, ...]:
@@ -398,10 +400,11 @@ def claim_problems(claimants: Iterable[Claimant], environments: Collection[str])
 
 
 def path_errors(project: Project, environments: Set[str], units_of: Renderings) -> Iterator[NylError]:
-    """Yield the errors in the PromotionPaths from or to `environments`, and in those between two unknown environments.
+    """Yield the errors in the PromotionPaths from or to `environments`.
 
-    The values that a path selects, and the attestations that it requires (its `evidence`), are checked only if
-    `units_of` returns the units of its source environment.
+    For a path from dev to prod, `units_of("dev")` returns dev's units, against which the path's `values` and `evidence`
+    are checked. If it returns None, those checks are skipped. A path between two undeclared environments is reported
+    whatever `environments` contains.
     """
     for path in project.promotion_paths.values():
         ends = {"from": path.from_environment, "to": path.to_environment}

@@ -117,8 +117,11 @@ class _Refusals(Struct, frozen=True):
 class _Removal(TeardownRun):
     """Tears down all units, regardless of approvals, holds, policies and Retain.
 
-    Once it has the lease, `report` calls `_expire`, `_resolve`, `_teardowns` and `_conclude`. `refusals` starts as the
-    result of the previous run, and `_teardowns` replaces it with that of this one.
+    The inherited `report` takes the lease, and calls `_expire`, `_resolve`, `_teardowns` and `_conclude`. `refusals`
+    starts as the result of the previous run, and `_teardowns` replaces it with that of this one.
+
+    `_ledger` is the run's copy of the state. `_lifecycle` decides whether each teardown may start, and its `preview`
+    runs the teardowns. `_continuation` is the command that errors and warnings suggest for another attempt.
     """
 
     def __init__(
@@ -150,7 +153,7 @@ class _Removal(TeardownRun):
         write_record(transaction, session, _OPERATION, replace(record, expires_at=self._workspace.clock.now()))
 
     def _resolve(self, snapshot: StateSnapshot, executor: UnitExecutor) -> RunFacts:
-        """Read the units to tear down, and set up their teardowns (`_lifecycle`)."""
+        """Read the units to tear down, and set up their teardowns."""
         desired = {name: _without_hold(document) for name, document in snapshot.desired.items()}
         without_holds = replace(snapshot, desired=desired, dead_holds={})  # also ignore the holds of dead runs
         self._ledger = load_ledger(self._transaction.store, without_holds, units={}, now=self._workspace.clock.now())
@@ -159,9 +162,12 @@ class _Removal(TeardownRun):
         permissions = Permissions(
             allow_dependents=True, allow_incomplete=self._request.allow_incomplete, needs_approvals=False
         )
+        # `{}` is the ownership set: the preview no longer selects any unit.
         self._lifecycle = lifecycle_work(self._invocation.states, self._facts(snapshot), permissions, {}, executor)
         assert self._lifecycle.preview is not None
         if not self._request.allow_incomplete:
+            # A script whose resources may be either the preview's or another environment's is normally released. With
+            # `complete_removal`, this "doubtful" script is an error instead.
             self._lifecycle.preview.complete_removal = self._continuation
         if source_option_commit := self._recorded.source_commit:
             corrections = corrections_at(self._invocation, self._ledger, commit=source_option_commit)
@@ -181,7 +187,7 @@ class _Removal(TeardownRun):
             ledger.desired[name] = self._marked_for_removal(ledger, name)
         teardowns = self._lifecycle.agenda(ledger)
         yield teardowns
-        self._report_doubtful_units()  # the scripts whose resources may be another environment's
+        self._report_doubtful_units()
         teardowns.decide()  # also releases the units that need no teardown
         assert claims is not None
         refused = [
@@ -193,9 +199,9 @@ class _Removal(TeardownRun):
     def _passes_to_second_run(self, name: str) -> bool:
         """Return whether the second run may release or retry a refused unit.
 
-        Suppose that --source gives a Command its first claim, `db/pr-7`, which is refused because dev renders it too.
-        The name shows that the resource is the preview's, so the unit stays in the state, unless --allow-incomplete is
-        given.
+        It may, with one exception. Suppose that --source gives a Command of `pr-7` its first claim, `db/pr-7`, which is
+        refused because dev declares the same claim. The name shows that the resource is the preview's own, so the unit
+        stays in the state, unless --allow-incomplete is given.
         """
         if self._request.allow_incomplete or name not in self._corrected_by_source:
             return True
@@ -354,12 +360,15 @@ def _is_expired(workspace: Workspace, snapshot: StateSnapshot) -> bool:
 
 
 def _with_failed_execution(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
-    """Add a Command's failed last execution to `attempts.versions`, which nyl up to 0.3.0 did not record."""
+    """Add a Command's failed last execution to `attempts.versions`, so that it is torn down too.
+
+    This is for state from nyl 0.3.0 or earlier, which did not record that list.
+    """
     attempts = attempts_of(document, observed)
-    # Without an earlier success, the document itself is torn down.
+    # Nothing is missing if the list exists, or if the unit never succeeded: the document itself is then torn down.
     if attempts.succeeded is None or attempts.versions:
         return document
-    # A dead run may have been refused these claims, so the resources may belong to another unit.
+    # A dead run may have been refused the spec's claims. Its teardown could then delete another unit's resources.
     if "claims" in document.spec:
         return document
     return with_teardown_copy(document, observed)

@@ -12,8 +12,8 @@ changed that migration. Any other unit runs as the source commit declares it.
   the source's side count as intended.
 * UNKNOWN: the history is unavailable.
 
-The rest of the module builds one warning: a hotfix was deployed with --source (an *override*), and `main` replaces it
-without having merged it. `override_loss_warnings` lists the units that lose the hotfix.
+The rest of the module builds one warning. Suppose that a hotfix was deployed with --source (an *override*), and that
+`main` replaces it without having merged it. `override_loss_warnings` lists the units that lose the hotfix.
 """
 
 from collections.abc import Collection
@@ -130,16 +130,18 @@ class Forks:
         return _Fork(Relation.UNKNOWN)
 
     def _compare_histories(self, source: str, recorded: str) -> _Fork:
-        """Relate two commits. Only the first check is local; the others fetch the history that the clone lacks."""
-        recorded = self._store.access.base_commit(recorded)  # This replaces a worktree snapshot with its base.
+        """Relate two commits. If `recorded` is a worktree snapshot, its base is compared instead."""
+        # 1. Does the source contain the recorded commit, as far as the clone knows without a fetch?
+        recorded = self._store.access.base_commit(recorded)
         if is_known_ancestor(self._workspace.repository, recorded, source):
             return _Fork(Relation.CONTAINS)
 
+        # 2. Is the source older? `precedes` fetches the missing history, and returns None if that is unavailable.
         remote = SourceRemote(self._workspace).refs
         is_source_ancestor_of = partial(precedes, self._workspace.repository, remote, source, refs=())
         is_source_older = is_source_ancestor_of(recorded)
-        # A shallow clone may have lacked the commit above, so check for a worktree snapshot again. This comes after
-        # the history was fetched, so that a commit with parents, which is no snapshot, is ruled out without a fetch.
+        # Step 1 cannot recognize a snapshot that a shallow clone lacks. Try again, and repeat the question for its
+        # base. `precedes` comes first, because a commit whose parents it has found is no snapshot and needs no fetch.
         recorded_or_base = self._store.access.base_commit(recorded, fetch=True)
         is_worktree_snapshot = recorded_or_base != recorded
         if is_worktree_snapshot:
@@ -149,6 +151,7 @@ class Forks:
         if is_source_older:
             return _Fork(Relation.OLDER)
 
+        # 3. Repeat the question of step 1, now fetching history. Without a yes, the commits count as diverged.
         source_contains_it = search_history(remote, recorded_or_base, tips=[source])
         if source_contains_it:
             return _Fork(Relation.CONTAINS)
@@ -221,8 +224,8 @@ def hotfix_loss_warnings(
 
     Call this for a commit that someone proposes to deploy: in a pull request, a promotion or a plan with --source.
     """
-    # A rollback to commit A pauses the environment, and sets both of the pause's commits to A. A later hotfix changes
-    # `current_commit`, which is None if only some units were deployed.
+    # A rollback to commit A records a pause whose `restored_commit` and `current_commit` are both A. A later hotfix
+    # becomes the `current_commit`. After a deployment of only some units, that field is None.
     pause = snapshot.pause
     is_at_rollback = pause is not None and pause.current_commit == pause.restored_commit
     if is_at_rollback:

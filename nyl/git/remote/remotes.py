@@ -263,7 +263,7 @@ class Remote:
         try:
             with self._lock_namespace(()), scratch_repository(repository) as scratch:
                 outcome, result = self._request(scratch, treeless(with_files, _ALIAS))
-                if bans_filter(result):
+                if bans_filter(result):  # The server rejects a request for commits without their files.
                     outcome, _ = self._request(scratch, with_files)
                 if outcome is CommitFetch.FETCHED:
                     record_nodes(repository, read_nodes(scratch, oids))

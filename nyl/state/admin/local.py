@@ -3,8 +3,8 @@
 For example, `nyl reconcile --local` commits to the clone's own state refs during an outage. `check_published` then
 stops commands that use the remote, until `publish` pushes that work or `drop` discards it.
 
-`local_work` finds the work by comparing the local refs with the remote's tips. Throughout, `online` is the remote's
-store, and `access` reads its state. The remote's tips have two sources:
+All three call `local_work`, which compares the clone's refs with the remote's tips. Throughout, `access` reads the
+state on the remote, and `access.repository` is the clone. The remote's tips have two sources:
 
 * `access.seen` remembers the tips of earlier fetches and pushes, in "marker" refs of this clone. It needs no network.
 * `access.look()` fetches the current tips. `access.seen.check` then rejects a history that has lost commits.
@@ -71,7 +71,7 @@ class LocalWork(Struct, frozen=True):
     ahead: Mapping[str, str] = {}
     """State ref -> tip, for refs with unpublished commits."""
     claim: LeaseAssessment | None = None
-    """The local lease's status and holder, unrelated to a unit's claims. None if there is no local lease or run."""
+    """Which run has the local lease, and whether it is alive (not a unit's claim). None without a lease or run."""
     lease: Lease | None = None
     runs: Mapping[str, RunRef] = {}
     """The dead runs that no transition has recorded, or all local runs while one may be alive."""
@@ -150,7 +150,7 @@ _DROPPED = "refs/nyl-dropped"
 _UNCHANGED_RESULTS = frozenset(
     {"current", "blocked", "held", "pending-teardown", "retained", "drifted", "awaiting-approval"}
 )
-"""Results of units that were not changed."""
+"""The results in a transition commit's summary that mean that the run did not change the unit."""
 
 
 class ResetRequest(Struct, frozen=True):
@@ -175,7 +175,8 @@ class Dropped(Struct, frozen=True):
 def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Dropped:
     """Move local work to a backup ref in one transaction, without contacting the remote.
 
-    `local` reads the local copy, whose refs are in `access.repository`.
+    `access` reads the remote's state, and `local` reads the local copy as a --local command does. Each remembers the
+    tips that it has seen in marker refs of its own.
 
     Raises the errors of `check_no_local_run`, NYL-PUSH-REFUSED if a state ref is checked out, and NYL-STATE-IN-USE if
     another environment's work would be dropped too.
@@ -184,17 +185,20 @@ def drop(access: StateAccess, local: StateAccess, request: ResetRequest) -> Drop
     remote_tips = access.seen.newest_known_tips()
     clone_refs = EmbeddedRemote(access.repository)  # Its `push` updates this clone's refs.
     work = local_work(access, remote_tips)
-    # The local copy has marker refs too. If they remained, the next --local run would report the reset as a
-    # rewritten history. They are deleted even without work, because the local refs may have been deleted with Git.
+    # If the markers of `local` remained, the next --local run would report the reset as a rewritten history. They are
+    # deleted even without work, because the user may have deleted the local refs with Git.
     marker_deletions = [RefUpdate(ref, new=None, expected=tip) for ref, tip in local.seen.marker_refs().items()]
     check_no_local_run(access.refs, work)
     if work.is_nothing:
         clone_refs.push(marker_deletions)
         return Dropped()
+
     local.check_movable()  # Raises if a state ref is checked out.
     commits = commits_beyond(access.repository, work.ahead, remote_tips)
     transitions = [parse_transition(access.message(commit)) for commit in commits]
     _check_other_environments(access, work, transitions, request)
+
+    # Back up and delete the environment's local refs, except for the state refs without unpublished commits.
     published_refs = set(access.refs.state) - work.ahead.keys()
     dropped_tips = {ref: commit for ref, commit in work.tips.commits.items() if ref not in published_refs}
     backup_ref = f"{_DROPPED}/{access.refs.environment}/{new_id()}"
@@ -261,9 +265,9 @@ class Published(Struct, frozen=True):
 def publish(online: StateStore, request: "RunRequest", wait: timedelta | None) -> Published:
     """Push local work to the remote atomically, then remove it from the local copy.
 
-    If the remote has the state, this holds its lease, so that no run starts from outdated state. It does not import the
-    remote's dead runs. If the remote has gained commits that the local copy lacks, the result `has_diverged`: the work
-    stays in the local copy, and `admin.diverged` publishes it as runs.
+    `online` is the remote's store. If it has the state, the push happens under its lease, so that no run starts from
+    outdated state. The remote's dead runs are not imported. If the remote has gained commits that the local copy lacks,
+    the result `has_diverged`: the work stays in the local copy, and `admin.diverged` publishes it as runs to import.
 
     Nothing is written after a push error, or after one of these:
 

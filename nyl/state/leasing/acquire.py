@@ -61,9 +61,9 @@ _CLOCK_TOLERANCE = timedelta(minutes=1)
 _REJECTION_RETRIES = 1
 """Retries of a rejected push when the lease has not moved: another run may have taken and released it."""
 _RACE_RETRIES = 8
-"""The same limit if the push was "outpaced": Git found that a ref did not have its expected value.
+"""Replaces `_REJECTION_RETRIES` if the push was "outpaced": Git found that a ref did not have its expected value.
 
-It guards against remotes that list refs inconsistently.
+The limit guards against remotes that list refs inconsistently.
 """
 
 

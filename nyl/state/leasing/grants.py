@@ -254,7 +254,7 @@ def leftovers(tips: RefTips, lease: Lease | None, found: LeaseAssessment, signal
     # A run is stale if it left nothing to import, or if a transition commit has already recorded it.
     stale_tips = {run: run_tips[run] for run in found.stale_runs}
     # The previous holder may have died between its transition commit and its release. Its lease then lists the runs
-    # that it had yet to retire.
+    # that it had yet to retire. `recorded_runs` excludes those that have pushed more results since.
     retired: set[str] = set()
     if lease:
         retired = set(lease.retired) & recorded_runs(lease, stale_tips)

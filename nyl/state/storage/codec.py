@@ -1,4 +1,4 @@
-"""Read and write state documents as YAML, checking their version, kind, identity and bundled JSON Schema."""
+"""Read and write state documents as YAML, check their version, kind and identity, and load their JSON Schemas."""
 
 import json
 from functools import cache

@@ -1,7 +1,7 @@
 """The state store's errors. Each function builds one error with its fix, and the caller raises it.
 
 A fix such as `Sentence("run ", command("recover", "dev"))` keeps the command as a value, so that a report can add
---local to it or name a workflow instead. A command that has neither form may be plain text.
+--local to it or name a workflow instead. A command that needs neither change may be plain text.
 
 The errors about lost history compare `seen`, a state ref's commit when this clone last saw it, with `now`, its commit
 on the remote. Where several refs are involved, both are mappings by ref, and `now` omits the deleted refs.
