@@ -80,15 +80,17 @@ def _environment_options(
     workspace = invocation.workspace
     order = invocation.order
     selected_units = units_by_environment(request.units, order) or {}
-    plans = {}
+    plans_to_apply = {}
     if request.plan:
-        plans = read_plan_file(request.plan, project_digest(workspace), order)
+        plans_to_apply = read_plan_file(request.plan, project_digest(workspace), order)
     # --shown passes earlier plans, such as that of a pull request. The run destroys only what those plans list, which
     # is in `shown.consents`. `shown.unattended` has the environments whose plan no person saw.
-    shown = None
+    shown_plans = None
     if request.shown:
-        shown = read_shown_files(request.shown)
-        plans = {name: replace(plan, is_unattended=name in shown.unattended) for name, plan in plans.items()}
+        shown_plans = read_shown_files(request.shown)
+        plans_to_apply = {
+            name: replace(plan, is_unattended=name in shown_plans.unattended) for name, plan in plans_to_apply.items()
+        }
     choice = request.approval
     # The variable lists the units whose approved digest CI copied from a plan.
     copied_by_ci = workspace.environ.get(COPIED_DIGESTS, "")
@@ -101,8 +103,8 @@ def _environment_options(
             only=selected_units.get(name),
             approvals=approvals[name],
             approver=approvers.get(name),
-            plan=plans.get(name),
-            shown=None if shown is None else shown.consents.get(name, {}),
+            plan=plans_to_apply.get(name),
+            shown=None if shown_plans is None else shown_plans.consents.get(name, {}),
         )
         for name in order
     }
@@ -183,16 +185,16 @@ class _Reconciler:
                 run, report = self._invocation.with_latest_promotion(name, partial(self._run_once, name, request))
         except UnconfirmedPause as error:
             # The run would undo a rollback. The report has the details, so that the person at the terminal can agree.
-            self._record_failure(name, error)
+            self._block_all_consumers(name, error)
             return replace(EnvironmentReport.failed(name, error), source=error.commit, pause=error.pause)
         except NylError as error:
-            self._record_failure(name, error)
+            self._block_all_consumers(name, error)
             return EnvironmentReport.failed(name, error)
         if run.ended_early is not None:  # the error that ended the run, such as a cancellation
-            self._record_failure(name, run.ended_early)
+            self._block_all_consumers(name, run.ended_early)
             return report
         self._completed[name] = report
-        self._record_results(name, run)
+        self._block_consumers_of_units(name, run)
         return report
 
     def _run_once(self, name: str, request: ReconcileRequest) -> tuple[reconcile_run.ReconcileRun, EnvironmentReport]:
@@ -231,7 +233,7 @@ class _Reconciler:
             on_lease=self._on_lease,
         )
 
-    def _record_failure(self, name: str, error: NylError) -> None:
+    def _block_all_consumers(self, name: str, error: NylError) -> None:
         """Block the consumers of a failed environment."""
         self._outcomes[name] = UpstreamOutcome.failed(name, error)
         # The next run's `idle_report` was computed before this failure, and could show a blocked consumer as current.
@@ -239,7 +241,7 @@ class _Reconciler:
         if isinstance(self._next_run, reconcile_run.ReconcileRun) and self._next_run.idle_report:
             self._next_run = None
 
-    def _record_results(self, name: str, run: reconcile_run.ReconcileRun) -> None:
+    def _block_consumers_of_units(self, name: str, run: reconcile_run.ReconcileRun) -> None:
         """Block the consumers of the units that a run left without a usable receipt."""
         reasons: dict[str, str] = {}
         for row in run.verdicts:  # one row per unit, whose `verdict` is its `Result`
@@ -287,7 +289,7 @@ class _Reconciler:
         if rendered[current].environment.state.repository != rendered[following].environment.state.repository:
             return None
         assert self._running is not None
-        self._record_results(current, self._running)
+        self._block_consumers_of_units(current, self._running)
         try:
             next_run = self._prepare(following, request)
             self._next_run = next_run

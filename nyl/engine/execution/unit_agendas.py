@@ -164,11 +164,11 @@ class Executions(Struct, frozen=True):
         # The driver's plan is checked against this permission. With --plan, for example, `limit` has what was reviewed.
         permission = allowed_change(approval=decision.approval, limit=decision.limit)
         reverts_manual_changes = decision.restores  # after drift, or with --reapply
-        receipt = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
+        last_results = replace(self.ledger.facts_of(name), uid=document.unit.uid, drifted=reverts_manual_changes)
         changed = changes_of(unit, resolution, self.ledger)
 
         def run() -> Outcome:
-            outcome = probe_failure or self.execute(unit, document, receipt, permission)
+            outcome = probe_failure or self.execute(unit, document, last_results, permission)
             return _retryable_if_unstarted(outcome)
 
         return Started(self.facts.environment, unit, document, decision, run, changed)
@@ -201,14 +201,14 @@ class Executions(Struct, frozen=True):
 
         If the claims are refused, `claims` keeps the error in its request. The executor then fails the unit.
         """
-        found = None
+        probed = None
         if self.probe:
-            found = self.probe(document, observed)
-        if isinstance(found, Failed):
+            probed = self.probe(document, observed)
+        if isinstance(probed, Failed):
             previous_claims = recorded.claims if recorded else None
-            return replace(document, claims=previous_claims or {}), found
+            return replace(document, claims=previous_claims or {}), probed
         if self.claims:
-            request = self.claims.request(document, Work.EXECUTION, self.ledger, self.facts.source_commit, found)
+            request = self.claims.request(document, Work.EXECUTION, self.ledger, self.facts.source_commit, probed)
             if request:
                 return replace(document, claims=request.reserved), None
         return document, None

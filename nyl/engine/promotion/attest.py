@@ -110,16 +110,16 @@ def attest(
     snapshot = store.read()
     actor = Actor(identity, new_id(), workspace.clock.now())
     store.check_project(snapshot)
-    change = recorder.announcement(snapshot, actor)
-    landed = Landed(desired=None, observed=None)
-    if not change.transition.empty:
-        landed = announce(store.access, identity, transition_of(workspace, operation, change, actor), snapshot)
+    announcement = recorder.announcement(snapshot, actor)
+    pushed = Landed(desired=None, observed=None)
+    if not announcement.transition.empty:
+        pushed = announce(store.access, identity, transition_of(workspace, operation, announcement, actor), snapshot)
     # An announcement does not stop the units that require the attestation. With --wait-lease, also try to store it.
     if operation.wait_lease:
         with suppress(LeaseUnavailable):
             record_under_lease(wait=True)
-            return report_of(operation, snapshot, change, landed)
-    return report_of(operation, snapshot, replace(change, diagnostics=(_lease_warning(environment),)), landed)
+            return report_of(operation, snapshot, announcement, pushed)
+    return report_of(operation, snapshot, replace(announcement, diagnostics=(_lease_warning(environment),)), pushed)
 
 
 @dataclass(frozen=True)
@@ -160,12 +160,12 @@ class _Recorder:
                 ) from None
             raise
         stored = snapshot.attestations.get(scope)
-        new = {request.name: self._attestation(actor)}
-        merged = merge_results(stored, subject, new)
+        new_result = {request.name: self._attestation(actor)}
+        merged = merge_results(stored, subject, new_result)
         is_already_stored = merged is None
         # After pass, announced fail and pass, the document still has the first pass. Replace it to supersede the fail.
         if is_already_stored and stored is not None and self._has_failed_since_pass(snapshot):
-            merged = replace(stored, results={**stored.results, **new})
+            merged = replace(stored, results={**stored.results, **new_result})
         return self._describe(DraftTransition(attestations={scope: merged} if merged else {}), extra_fields={})
 
     def announcement(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:

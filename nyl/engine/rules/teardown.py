@@ -306,13 +306,13 @@ def protecting_units(
 def queued_deletions(decisions: Mapping[str, TeardownDecision]) -> frozenset[str]:
     """Return the units that only wait for deletions in the same run. `decisions` must list consumers first."""
     proceeding: set[str] = set()
-    behind: set[str] = set()
+    queued: set[str] = set()
     for unit, decision in decisions.items():
         if decision.status is TeardownStatus.BEHIND and proceeding.issuperset(decision.others):
-            behind.add(unit)
-        if decision.status in _PROCEEDS or unit in behind:
+            queued.add(unit)
+        if decision.status in _PROCEEDS or unit in queued:
             proceeding.add(unit)
-    return frozenset(behind)
+    return frozenset(queued)
 
 
 def with_teardown_request(document: DesiredUnit, wish: TeardownIntent, effect: LeavingEffect) -> DesiredUnit:
@@ -593,14 +593,14 @@ def teardown_order(needs: Needs) -> tuple[str, ...]:
     order = list[str]()
     candidates = set(needs)
     while remaining:
-        free = sorted(name for name in candidates & remaining if not consumers[name])
-        if not free:
-            free = [min(remaining)]
-        order += free
-        remaining.difference_update(free)
+        unused = sorted(name for name in candidates & remaining if not consumers[name])
+        if not unused:
+            unused = [min(remaining)]
+        order += unused
+        remaining.difference_update(unused)
         # Only the producers of these units can have become free.
-        candidates = {need for name in free for need in needs[name]}
-        for name in free:
+        candidates = {need for name in unused for need in needs[name]}
+        for name in unused:
             for need in needs[name]:
                 consumers[need].remove(name)
     return tuple(order)

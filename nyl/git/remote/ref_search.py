@@ -94,8 +94,8 @@ def search_refs(
         is_reachable = _search_tips(remote, commit, tips, local_tips)
         if is_reachable is None:
             # The remote rejects commit IDs, or a ref has moved since the listing. Fetch all the refs by name instead.
-            current = _matching_globs(remote.fetch_depth(FULL_DEPTH, *prefixes), globs)
-            return Reachability(is_ancestor(remote.repository, commit, current.values()), candidates)
+            refetched = _matching_globs(remote.fetch_depth(FULL_DEPTH, *prefixes), globs)
+            return Reachability(is_ancestor(remote.repository, commit, refetched.values()), candidates)
         if is_reachable:
             return Reachability(True, candidates)
     return Reachability(False, candidates)
@@ -126,24 +126,24 @@ class WatchingRemote(Remote):
         The watched refs are fetched too, and recorded in `WatchedRefs`. They are returned only if a pattern matches.
         """
         watched = self._watched
-        extra_refs = self._refs_to_add(tips, complete)
-        requested = (*tips, *extra_refs, *complete)
+        added_refs = self._refs_to_add(tips, complete)
+        requested = (*tips, *added_refs, *complete)
         states_read_before = frozenset(watched.states)
-        needs_depth = bool(tips) or self._has_unfetched(extra_refs)
+        needs_depth = bool(tips) or self._has_unfetched(added_refs)
         if needs_depth:
-            refs = self._fetch_tips((*tips, *extra_refs), complete, watched.depth)
+            refs = self._fetch_tips((*tips, *added_refs), complete, watched.depth)
             watched.depth = 1
         else:
             # Refs that were fetched before need no `--depth`. It would also cut the history of the state refs, which
             # takes a second round trip to repair.
             refs = super().fetch_tips(tips=(), complete=requested)
 
-        moved = {ref: refs[ref] for ref in watched.wanted & refs.keys() if refs[ref] != watched.fetched.get(ref)}
+        moved_tips = {ref: refs[ref] for ref in watched.wanted & refs.keys() if refs[ref] != watched.fetched.get(ref)}
         watched.fetched.update({ref: refs.get(ref) for ref in requested})
-        known_commits = states_read_before.union(refs.values())
-        watched.fetched_with.update(dict.fromkeys(requested, known_commits))
+        as_recent_as = states_read_before.union(refs.values())
+        watched.fetched_with.update(dict.fromkeys(requested, as_recent_as))
         if self.repository.is_shallow:
-            self._fill_gaps(moved)
+            self._fill_gaps(moved_tips)
         return matching(refs, (*tips, *complete))
 
     def list_once(self, *patterns: str) -> dict[str, str]:

@@ -90,15 +90,15 @@ def checked_update(
     is_new_in_cluster = changes_cluster or _changes_destination(old, new)
     comparison = _Comparison(tree, NO_FILES if is_new_in_cluster else old, new, neighbours)
     conflicts = list(comparison.diagnostics())
-    own_objects = comparison.old.objects.keys()
+    deployed_objects = comparison.old.objects.keys()
 
     namespace_problems = _check_with_namespace_users(
-        partial(_namespace_removal_errors, old, new), neighbours, own_objects
+        partial(_namespace_removal_errors, old, new), neighbours, deployed_objects
     )
     errors = tuple(_error(each) for each in (*namespace_problems, *conflicts) if each.severity is Severity.ERROR)
 
     find_warnings = partial(update_warnings, tree, published, update, declarations)
-    warnings = _check_with_namespace_users(find_warnings, neighbours, own_objects)
+    warnings = _check_with_namespace_users(find_warnings, neighbours, deployed_objects)
     warnings += [conflict for conflict in conflicts if conflict.severity is Severity.WARNING]
     return CheckedUpdate(replace(update, losses=errors), warnings)
 
@@ -389,14 +389,14 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
         return True
     found = neighbour.files.objects[key]
     application = found.application
-    successor = application if _keeps_application(neighbour, application) else None
+    remaining_application = application if _keeps_application(neighbour, application) else None
     is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
     if is_rendered:  # The declarations are known, and no longer have the object.
         return False
     # The Release cannot be rendered, so guess. Before a move, users protect an object, for example with `Prune=false`.
     # An object that Argo CD would delete (`is_lost`) is therefore assumed to stay.
     manifest = neighbour.files.manifests([found.path]).get(found.path)
-    return manifest is not None and is_lost(manifest, application, successor)
+    return manifest is not None and is_lost(manifest, application, remaining_application)
 
 
 def _owner_in_neighbour(neighbour: Neighbour, key: ObjectKey, application: TreeApplication) -> str | None:
