@@ -128,7 +128,7 @@ def diagnostic_text(diagnostic: Diagnostic, *, qualified: bool = False) -> str:
 
 
 def diagnostics_text(diagnostics: Iterable[Diagnostic], *, qualified: bool = False) -> str:
-    """Format distinct diagnostics, separated by blank lines. One that several environments have lists them."""
+    """Format diagnostics, separated by blank lines. If several environments have the same one, it is shown once."""
     return "\n".join(diagnostic_text(each, qualified=qualified) for each in merged_environments(diagnostics))
 
 

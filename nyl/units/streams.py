@@ -153,6 +153,7 @@ class Transcript:
         complete, end, rest = text.rpartition("\n")
         if end:
             self._emit_lines(complete)
+        # Emit an overlong line in chunks. `split` holds back the end of each chunk, where a secret may start.
         chunk_size = max(LONGEST_LINE, 2 * self._masker.longest)
         while len(rest) > chunk_size and not self._full and not _is_unfinished_command(rest):
             shown, kept = self._masker.split(without_moves(rest[:chunk_size]))

@@ -201,7 +201,8 @@ def _plan_commit(
     """Plan a commit as if it were already on the deployed branch.
 
     With `removed_since`, report only the units that were removed after that commit. The planner then treats all later
-    commits as one, because a squash merge would drop a `deletionPolicy` that only an intermediate commit declares.
+    commits as one, like a squash merge. If one sets `deletionPolicy: Retain` and the next removes the unit, the merge
+    never contains the `Retain`.
     """
     proposal = Proposal(commit, base=removed_since)
     report = plan(workspace, PlanRequest(selection, source=SourceChoice(proposal=proposal)))

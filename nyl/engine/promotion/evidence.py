@@ -29,9 +29,10 @@ from nyl.state.storage import codec
 _CHECKPOINT_POSITION = -1
 """A result that is still on a run ref is newer than any commit."""
 _SUMMARIZED_POSITION = 2**40
-"""The first position of a summary's results. It stores only their order, so they count as older than any deployment.
+"""The position of a summary's first result. A summary stores no positions, so its results count as older than all else.
 
-That hides no failure: `rules/versions.py` applies a failure to more versions if it precedes their deployment.
+That errs toward rejecting a version. For example, a rebased commit inherits the failure of the original commit only if
+that failure is older than its own deployment (see `rules/versions.py`).
 """
 
 
@@ -75,10 +76,10 @@ class EvidenceLog:
                 yield result
 
     def inputs_differ(self, state: SettledState | None, scope: str, first: CommitResult, second: CommitResult) -> bool:
-        """Return whether a unit that the test covers in `state` had different execution keys for two results.
+        """Return whether two results that this log has yielded, such as a fail and a later pass, tested other inputs.
 
-        Both must have been yielded by this log. The answer is False if either one's receipts are unknown, because it
-        came from a summary, a checkpoint or a commit message.
+        This compares the execution keys of the units that the test covers in the version `state`. It returns False for
+        a result from a summary, a checkpoint or a commit message, whose receipts are unknown.
         """
         one = self._revisions_with_results.get(first.position)
         other = self._revisions_with_results.get(second.position)
@@ -124,7 +125,8 @@ class EvidenceLog:
 
     def _added_result(self, revision: Revision, scope: str, name: str) -> CommitResult | None:
         """Return the result that a state commit added, if any."""
-        # If the tested commit is no longer deployed, for example, `nyl attest` puts a `fail` in the commit message.
+        # `nyl attest` can *announce* a `fail` in the commit message instead of storing it in a file. It does so, for
+        # example, for a commit that is no longer deployed.
         if failure := self.states.announced_failure(revision):
             is_wanted = failure.scope == scope and failure.name == name
             return CommitResult(failure.commit, failure.attestation, revision.position) if is_wanted else None
@@ -139,6 +141,7 @@ class EvidenceLog:
         """Yield the failures, but not the passes, of live and dead runs that have no transition commit yet."""
         runs = self.states.snapshot.runs
         run_tips = {run: ref.commit for run, ref in runs.items()}
+        # A run ref can outlast its transition commit. The lease lists the runs that such a commit has recorded.
         committed_runs = recorded_runs(self.states.snapshot.lease, run_tips)
         for run in sorted(runs.keys() - committed_runs, reverse=True):
             checkpoint = runs[run].checkpoints.get(scope)
@@ -157,7 +160,7 @@ class EvidenceLog:
         return document.results.get(name) if document else None
 
     def _tested_commit(self, revision: Revision) -> str | None:
-        """Return the source commit that a reconcile ran, or that was deployed during another command."""
+        """Return the source commit that a reconcile ran, or that was deployed when a command such as `verify` ran."""
         if revision.trailers.get(OPERATION) == "reconcile":
             return revision.trailers.get(SOURCE_COMMIT)
         if revision.commit not in self._tested_commits:

@@ -7,9 +7,12 @@ down `db` would destroy the resources of `database`. The entry point, `record_tw
 * `TwinSearch` handles *scripts*, the units of kind Command. A script's *twin* has one of its claims or, without claims,
   the same `teardown`, `values` and `env`. `rules.twins` compares them, and this module reads the candidates.
 
-Both searches return a `LookAlike`, which the run keeps in its `Ledger` and reports with `moved_warning`. A nearly equal
-spec causes only that warning. Every twin and most equal specs also set `shares_resources`, which stops the teardown.
-The state then records `database` as the *successor* of `db`, so that later runs stop too.
+Both searches return a `LookAlike`. The run keeps it in its `Ledger`, the state with the run's unwritten changes, and
+reports it with `moved_warning`. A nearly equal spec causes only that warning. Every twin and most equal specs also set
+`shares_resources`, which stops the teardown.
+
+Once `database` has run, it is no longer new. So that later runs stop too, the document of `db` names it as the
+*successor* in its `deletion`. A script's document also names it in `twin`, which is written even during a hold.
 
 `nyl teardown --all`, the *decommission* of an environment, calls `surviving_twins` instead of `record_twins`.
 
@@ -64,7 +67,10 @@ class TwinSearch:
         self._has_commit = cache(SourceRemote(workspace).has_commit)
 
     def scripts(self, names: Iterable[str]) -> Iterator[DesiredUnit]:
-        """Yield the scripts among `names` whose teardown a twin could stop, as the documents to tear them down with."""
+        """Yield the scripts among `names` whose teardown a twin could stop.
+
+        Each has the spec that its teardown uses, which is that of its last success, if it has one.
+        """
         for name in sorted(names):
             observed = self._ledger.observed_of(name)
             document = for_teardown(self._recorded[name], observed)
@@ -147,16 +153,16 @@ class TwinSearch:
             return True
         if policy_of(self._kinds.with_policy(document).resolved_spec) is DeletionPolicy.RETAIN:
             return True
-        # A unit without a teardown, such as a `forwardOnly` migration, can be a tombstone only to keep its receipt.
-        # Its producers are then not protected.
+        # A tombstone protects them too. The exception is a unit without a teardown, such as a `forwardOnly` migration,
+        # whose tombstone only keeps its receipt.
         return document.lifecycle is LifecycleState.RETAINED and self._kinds.tears_down(document)
 
     def _as_twin_if_it_stays(self, candidate: DesiredUnit, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield a recorded script as a twin if its resources must outlast the teardown of `leaving`."""
         name = candidate.unit.name
         driver = self._workspace.recorded_driver(candidate.unit)
-        # Suppose that a retained unit depends on `candidate` alone. Nothing else stops the teardown of `leaving`, which
-        # would delete the resources that the two scripts share.
+        # Suppose that a retained unit depends on `candidate`, but not on `leaving`. That does not stop the teardown of
+        # `leaving`, which would delete the resources that the two scripts share.
         only_candidate_is_protected = (
             name in self._protected_producers and leaving.unit.name not in self._protected_producers
         )
@@ -164,6 +170,7 @@ class TwinSearch:
         if declared is not None:
             yield LookAlike(declared, shares_resources=True)
             return
+        # The script is no longer declared, so it is rebuilt from its record. That needs a driver and an incarnation.
         if driver is None or not candidate.unit.uid:
             return
         if only_candidate_is_protected or self._ledger.is_held(name) or self._keeps_resources(candidate):
@@ -172,6 +179,7 @@ class TwinSearch:
 
     def _twins_by_declaration(self, leaving: DesiredUnit) -> Iterator[LookAlike]:
         """Yield the declared scripts that may have taken over a leaving script's resources, in any environment."""
+        # If `leaving` reads a producer that is no longer declared, the twin may read that producer under a new name.
         still_declared = self._declared_units(self._commit, self._environment).keys()
         for environment in (self._environment, *self._other_environments()):
             other_environment = None if environment == self._environment else environment
@@ -198,7 +206,6 @@ class TwinSearch:
         if _directory(unit.spec) != _directory(leaving.spec):
             return False
         address = UnitAddress(unit.name, environment)
-        # A producer that is missing from `declared` may have been renamed, so a reference to it can match a new name.
         still_declared = self._declared_units(self._commit, self._environment).keys()
         earlier = self._earlier_specs(unit, environment)
         return any(not has_same_teardown(leaving, address, spec, still_declared) for spec in earlier)
@@ -369,13 +376,10 @@ class _LookAlikeSearch:
 def record_twins(
     workspace: Workspace, prepared: PreparedEnvironment, ledger: Ledger, history: NamesInHistory | None = None
 ) -> None:
-    """Find the look-alikes and twins of the leaving units, and store them in `ledger.look_alikes`.
-
-    Later runs cannot detect a twin that is no longer new, so its address is also stored in the leaving unit's document,
-    even during a hold.
-    """
+    """Store the leaving units' look-alikes and twins in `ledger.look_alikes`, and update each document's `twin`."""
     recorded = ledger.recorded
     declared_kinds = prepared.kinds
+    # A recorded unit leaves if it is no longer declared, or is declared with another kind.
     leaving = [
         name for name, each in recorded.items() if declared_kinds.get(name) != (each.unit.api_version, each.unit.kind)
     ]

@@ -10,7 +10,8 @@ or its environment may since have been renamed, moved or removed. The lookup has
    `_was_removed` distinguishes a removed unit from one that is not deployed yet.
 4. `recorded_producer_receipt` decides whether the record's receipt may be read.
 
-See docs/guide/outputs.md.
+An `Unavailable` result is *lasting* if waiting does not help, as when `net` was removed. Before a promotion,
+`lasting_obstacle` looks for such producers. See docs/guide/outputs.md.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -60,16 +61,16 @@ _Obstacles = Mapping[str, str]
 
 
 class ProducerReceipt(Struct, frozen=True):
-    """A receipt that references may read."""
+    """A receipt that references may read, with the producer's test results and how to repeat those tests."""
 
     receipt: Receipt
     provenance: Provenance
     artifact: ArtifactReader
     attestations: Attestations | None = None
     declared: tuple[str, ...] = ()
-    """The attestations that the stored unit declares, if it belongs to another environment."""
+    """The names of the attestations that the producer declares, if it belongs to another environment."""
     upstream_runs: Mapping[str, str] = {}
-    """The IDs of the runs that last executed it and its dependencies, if it belongs to another environment."""
+    """For a producer in another environment, the last run of it and of each dependency, by `environment/unit`."""
     verifiable: bool = True
     """False if `nyl verify` does not repeat its tests."""
     needs_approval: bool = False
@@ -248,7 +249,10 @@ class ForeignProducers(Struct, dict=True):
         return sorted(self.environments.keys() - known.keys())
 
     def _present_environment_name(self, address: UnitAddress) -> str:
-        """Return today's name of a producer's environment. If several were renamed from that name, take the oldest."""
+        """Return today's name of a producer's environment, such as `platform` if `shared` was renamed to that.
+
+        If several states have had the name `shared`, take the one that was initialized first.
+        """
         name = address.environment or ""
         renamed_states = []
         for other in self._environments_not_in_source:
@@ -282,8 +286,8 @@ class ForeignProducers(Struct, dict=True):
     ) -> ProducerReceipt | Unavailable:
         """Find a producer in its environment's state, which may store it under another name than the consumer uses.
 
-        Suppose that the consumer reads `net`, which was renamed to `lan`. Once the rename is deployed, the state's
-        records lead from `net` to `lan`. If they have no match, the `movedFrom` of the declared units is tried.
+        Suppose that `net` was renamed to `lan`, and the consumer still reads `net`. Once the rename is deployed, the
+        record of `lan` lists that former name. If no record matches, the `movedFrom` of the declared units is tried.
         """
         name_via_records = recorded.find(address.unit, self._source)
         stored_name = name_via_records or self._name_via_moved_from(recorded, address.unit)
@@ -292,10 +296,11 @@ class ForeignProducers(Struct, dict=True):
             moved = self._follow_move(recorded, address.unit)
             if moved is not None:
                 return moved
-        # Check this command's outcome for the producer, which may list a renamed unit under either name.
+        # If this command has already deployed or planned the producer's environment, its `outcome` can make the
+        # consumer wait. It may list a renamed producer under either name.
         obstacle = outcome.obstacle(name_via_records or address.unit) or outcome.obstacle(stored_name)
         if obstacle is not None:
-            # The obstacle of a removed unit is only its pending teardown, so its receipt may still be readable.
+            # Ignore the obstacle of a removed unit, which is its pending teardown. Its receipt may still be readable.
             is_removed = document is not None and self._has_left(document)
             if not is_removed:
                 return Unavailable(obstacle, is_selected=True)
@@ -322,7 +327,8 @@ class ForeignProducers(Struct, dict=True):
         old_names = all_names & undeclared_records.keys()
         if old_names:
             return next(iter(old_names))
-        # If a deployed rename was reverted, no `movedFrom` links the two names. The record's former names still do.
+        # If a deployed rename was reverted, the state has `lan`, and no `movedFrom` links `net` to it. The
+        # record of `lan` still lists `net` as a former name.
         for old, document in undeclared_records.items():
             if all_names.intersection(former_names(document)):
                 return old
@@ -492,7 +498,7 @@ class ForeignProducers(Struct, dict=True):
 
 
 def _is_teardown_requested_or_started(document: DesiredUnit) -> bool:
-    return is_permitted(document)
+    return is_permitted(document)  # Such a teardown is "permitted" because it no longer needs --allow-teardown.
 
 
 def _has_kind(unit: RenderedUnit, document: DesiredUnit) -> bool:

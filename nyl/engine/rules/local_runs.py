@@ -37,7 +37,7 @@ def as_run_ref(run: LocalRun, read_artifact: ReadArtifact) -> RunRef:
         checkpoints[unit] = _checkpoint(run.after, unit, read_artifact)
         if observed.receipt and observed.receipt.run == run.record.run and observed.receipt.approval:
             approvals[unit] = observed.receipt.approval
-    # These documents may have holds that were lifted since. Remove them, because `lasting_holds` are sent separately.
+    # Remove the documents' holds, which a later local run may have lifted. The `lasting_holds` are sent separately.
     desired = {unit: lift_hold(document) for unit, document in desired.items()}
     return RunRef(commit="", record=replace(run.record, approvals=approvals), desired=desired, checkpoints=checkpoints)
 
@@ -77,8 +77,8 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
 
     The printed steps reconcile these units with that --source again, so that the rollback is kept.
     """
-    # Suppose that a fix followed the rollback. A reconcile at the rollback's commit would import the fix's results as
-    # uncertain, because their inputs differ from that commit's. No commit is advised in that case.
+    # Suppose that the person rolled back to commit A, and then deployed the fix B without --source. A reconcile of A
+    # would import the results of B as uncertain, because their inputs differ from those in A. So do not advise it.
     if leaves_chosen_commit(runs):
         return {}
     chosen: dict[str, list[str]] = {}
@@ -93,6 +93,7 @@ def chosen_commits(runs: Mapping[str, RunRef], remote: StateSnapshot) -> dict[st
 
 def _newest_entries(runs: Mapping[str, RunRef]) -> dict[str, DeadRunEntry]:
     """Return the last thing that the runs recorded for each unit: a start record or a checkpoint."""
+    # The entries are sorted newest first. `breaks` would only mark the entries of runs that `nyl lease break` ended.
     return {unit: entries[0] for unit, entries in inherited_entries(runs, breaks=()).items()}
 
 
@@ -107,7 +108,8 @@ def _removed_units(run: LocalRun) -> Iterator[tuple[str, DesiredUnit]]:
         still_exists = document.unit.uid in uid_by_name_after.values()
         if document.unit.uid is None or still_exists:
             continue
-        # If renaming `store` to `db` replaced an older record of `db`, skip it. The importing run repeats that rename.
+        # Suppose that the run renamed `store` to `db`, which overwrote the record of an earlier `db`. That earlier unit
+        # is not yielded, because the importing run repeats the rename.
         is_replaced_by_rename = unit in uid_by_name_after and uid_by_name_after[unit] in uids_before
         if not is_replaced_by_rename:
             yield unit, document

@@ -35,7 +35,7 @@ class TreeReader:
     folders: set[str] = field(default_factory=set)
     """The directories that were listed, including missing ones."""
     links: dict[str, str] = field(default_factory=dict)
-    """The target of each symlink that was followed. A path without an entry has '', to detect a later symlink there."""
+    """The target of each symlink that was followed. A path that is not a file has '', to detect a later symlink."""
 
     def listing(self, folder: str) -> dict[str, TreeEntry]:
         """Return the entries under a directory, without following symlinks."""

@@ -62,7 +62,7 @@ def _next_step(report: Document, *, has_expired: bool) -> str:
     errors = {each["code"] for each in report["diagnostics"] if each["severity"] == Severity.ERROR}
     if Code.TEARDOWN_INCOMPLETE.value in errors:
         return "The preview was kept, because it may still have resources. The scheduled job fails until you remove it."
-    # A removal makes the preview expire before its first teardown, but other errors may occur earlier.
+    # A removal marks the preview as expired before its first teardown, so it has expired if a teardown has failed.
     if has_expired or report["exit"] in (Exit.FAILED, Exit.UNCERTAIN):
         return "The scheduled job retries the removal."
     return "The scheduled job retries the removal once the preview has expired."

@@ -1,23 +1,23 @@
 """Read and validate state documents, and cache them so that unchanged YAML is not parsed again.
 
 Suppose that a run has recorded a new result for `db`. `DocumentReader.state` compares each file's blob ID with the last
-state that it read, and parses only the files of `db`. Changed files of one kind are read in one batch. If this clone
-made the change, `learn` has already cached the new documents, and they are not parsed either. There are two caches:
+state that it read, and parses only the files of `db`. If this clone made the change, `learn` has already cached the new
+documents, and they are not parsed either.
+
+There are two caches:
 
 * The environment's last state, as a whole. It is kept in memory, and on disk by `StateCache`.
 * Parsed YAML by blob ID, on disk, for separate files. `one` reads one file, such as a lease, and `units` reads a run
   ref's file for each unit.
 
-A state has two "sides": its desired and its observed commit. Each file has a `FileRole`, and the documents of one role
-form a `Section`, in which each has a key:
+A state has two *sides*, its desired and its observed commit. A file's path determines its `FileRole`. The documents of
+one role form a `Section`, which is read in one batch and has these keys:
 
     DESIRED, OBSERVED, ATTESTATIONS   the unit, as in `db`, or '' for the environment's own attestations
     PROMOTION                         the PromotionPath
     OBSERVATION                       the observation's type and its unit, joined by `OBSERVATION_SEPARATOR`
     ENVIRONMENT                       `_ENVIRONMENT_KEY`
-    STATE                             the side, because each side has a state.yaml
-
-The sides have no type of their own. `FileRole.DESIRED` and `FileRole.OBSERVED` also stand for them.
+    STATE                             the side, as `FileRole.DESIRED` or `FileRole.OBSERVED`; each has a state.yaml
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -56,12 +56,12 @@ from nyl.state.storage.codec import Codec, Origin, check_environment, check_unit
 
 _T = TypeVar("_T")
 
+# The cache's version has a checksum of the documents' field names, so that adding a field invalidates cached states.
 _DOCUMENT_MODULES = (model.__name__, Attestations.__module__, PromotionRecord.__module__)
 _DOCUMENT_FIELDS = [
     kind.__struct_fields__ for kind in model.Document.__subclasses__() if kind.__module__ in _DOCUMENT_MODULES
 ]
 _CACHE_VERSION = f"{__version__}/{crc32(repr(sorted(_DOCUMENT_FIELDS)).encode()):08x}"
-"""Changes with nyl's version and with the documents' fields, which invalidates the states that are cached on disk."""
 
 _ENVIRONMENT_KEY = ""
 """The key of environment.yaml, which has neither a unit nor a name."""
@@ -74,7 +74,7 @@ ROLES_OF = {
 """The roles of the files to read from each side. Artifacts are left out, because `artifact` reads them on demand."""
 
 Trees = tuple[str | None, str | None]
-"""The tree ids of the state directory in a desired and an observed commit."""
+"""The state directory's Git tree IDs on the desired and the observed side. Equal IDs mean an unchanged state."""
 
 
 class Section(Struct, Generic[_T], frozen=True):
@@ -111,6 +111,7 @@ class StoredFile(Struct, frozen=True):
 
 
 Tree = Mapping[str, TreeEntry]
+"""One commit's files by path, whereas `Trees` has only IDs."""
 Files = Mapping[FileRole, Mapping[str, StoredFile]]
 """A state's files by role and key."""
 
@@ -183,9 +184,9 @@ class DocumentReader:
         self._state_cache = StateCache(cache, environment)
         self._last_state: CachedState | None = None
         self._read_from_run_refs: dict[int, object] = {}
-        """The documents that `units` has read from run refs, by `id()`.
+        """The documents that `units` has read, by `id()`.
 
-        Importing a dead run writes these same objects to the state, so `learn` need not encode and decode them again.
+        Importing a dead run writes these same objects to the state, so `_with_written` can cache them as they are.
         """
 
     def state(self, desired_commit: str, observed_commit: str) -> StateDocuments:
@@ -242,7 +243,7 @@ class DocumentReader:
         files: Mapping[str, StoredFile],
         before: Section[_T],
     ) -> Section[_T]:
-        """Add newly written documents to a section, in the form that reading them would produce."""
+        """Add newly written documents to a section, so that this run sees them as other readers will."""
         written = {name: document for name, document in changed.items() if document is not None}
         blobs = {name: files[name].blob for name in written}
         as_read: dict[str, _T] = {}
@@ -250,7 +251,7 @@ class DocumentReader:
             if id(document) in self._read_from_run_refs:
                 as_read[name] = document
             else:
-                # Encode and decode the document without YAML, so that this run sees it as other readers do.
+                # `codec.settled` encodes and decodes it without YAML. This is unrelated to a settled environment.
                 as_read[name] = codec.settled(kind, document, files[name].origin)
         return Section({**before.blobs, **blobs}, {**before.documents, **as_read})
 
@@ -338,7 +339,7 @@ class DocumentReader:
         observed = checkpoint.observed
         digests = observed.receipt.artifacts if observed.receipt else {}
         if observed.condition is not None or checkpoint.work is Work.TEARDOWN:
-            # An earlier receipt's artifacts may exist only on the state ref.
+            # The receipt is from an earlier execution, so its artifacts may be only in the state. Skip those.
             digests = {name: expected for name, expected in digests.items() if name in files}
         return {
             name: self._read_artifact(
@@ -426,7 +427,7 @@ class StateCache:
     """Caches the state that was last read or written for one environment."""
 
     def __init__(self, cache: Cache, environment: str) -> None:
-        # Rows contain JSON: in the table's own format, one integer over 64 bits would make the whole state a miss.
+        # Store JSON, because the table's own format cannot hold a state that has an integer over 64 bits.
         self._table = CacheTable[bytes](cache, "states", _CACHE_VERSION, bytes)
         self._environment = environment
 

@@ -51,7 +51,7 @@ def await_removal(
         try:
             status = _remaining(kubectl, awaited, catalog)
         except QueryFailed as error:
-            if isinstance(error, QueryTooWide) and catalog and awaited:  # The query was forbidden or too large.
+            if isinstance(error, QueryTooWide) and catalog and awaited:  # forbidden or too large with the catalog
                 return _await_without_catalog(kubectl, awaited, catalog, until)
             return tuple(awaited), ClusterObservation(problem=str(error))
         awaited |= dict.fromkeys(status.left)
@@ -81,7 +81,7 @@ def await_preview_removal(
             if not is_deleting:
                 application_set.refresh()
             live = application_set.applications(awaited)
-            # A running hook would block its Application's deletion.
+            # A running hook would block its Application's deletion. Without `revisions`, only such syncs are stopped.
             application_set.stop_obsolete_syncs(live, revisions={})
         except QueryFailed as error:
             return tuple(awaited), ClusterObservation(problem=str(error))

@@ -5,6 +5,8 @@ in the `input` of `terraform_data` appears in plain text in that resource's `out
 
 `mask_variables`, `mask_state` and `mask_plan` register such values with the unit's masker, as each source becomes
 available. `HeldOutput` delays the lines that the tool prints until the values in them have been registered.
+
+Most values are masked only for display. Those `in_terraform_data` are also kept out of stored outputs (see `_mask`).
 """
 
 import json
@@ -56,13 +58,11 @@ class HeldOutput:
         mask_plan(workdir, plan)
         held.release()
 
-    The two streams are held separately:
+    Standard output goes through `after_progress`, which prints the progress messages, and holds the rest in `data`
+    until `release`. An apply calls `hold` directly, for its outputs.
 
-    * Standard output: `after_progress` prints the progress messages, and holds the rest in `data` until `release`.
-    * Standard error: `from_first_error` holds it from the first error on, and `before_state_is_masked` holds all of it,
-      until `release_errors`. Both replace the context's `sink`, the function that prints a line.
-
-    Only a `UnitContext` has a `sink`. With any other context, no line is delayed.
+    Standard error is held until `release_errors`. For that, both context managers replace the context's `sink`, the
+    function that prints a line. Only a `UnitContext` has a `sink`. With any other context, no line is delayed.
     """
 
     def __init__(self, context: ExecutionContext) -> None:
@@ -70,9 +70,9 @@ class HeldOutput:
         self.data = bytearray()
         self._held_errors: list[str] = []
         self._progress: Transcript | None = None
-        """Prints the progress messages inside `before_state_is_masked`. Otherwise None."""
+        """Inside `before_state_is_masked`, prints the progress messages, which the context's `sink` would hold."""
         self._shown: LastLines | None = None
-        """Prints lines, and remembers the last ones for the command's result."""
+        """Prints lines to the original `sink`, and remembers the last ones for the command's result."""
 
     @property
     def is_complete(self) -> bool:
@@ -86,10 +86,10 @@ class HeldOutput:
         return None if isinstance(self._context, UnitContext) else line.decode(errors="replace")
 
     def after_progress(self, line: bytes) -> str | None:
-        """Show the progress messages of `plan`, and keep all from the first blank line on. Returns as `hold` does."""
+        """Return a line of `plan` to print now, or None. The progress messages end at the first blank line."""
         if self.data or not line.strip():
             return self.hold(line)
-        if self._progress is None:
+        if self._progress is None:  # The state is masked already, so the message can keep its IDs.
             return line.decode(errors="replace")
         message = _INSTANCE_KEY.sub(b"[...]", line)
         if _RESOURCE_ID.search(message) and not message.endswith(b"]"):  # the ID continues on the next line
@@ -167,6 +167,7 @@ class HeldOutput:
 
 def mask_variables(workdir: Workdir) -> None:
     """Mask the values of the root module's sensitive variables. The tool does not have to be initialized."""
+    # The sensitive outputs of a Terragrunt `dependency` lose their mark when Terragrunt passes them as inputs.
     for state in workdir.terragrunt.dependency_states() if workdir.terragrunt else ():
         mask_state(workdir, state)
     if not any(b"sensitive" in text for text in workdir.module_texts.values()):
@@ -245,9 +246,9 @@ def _show(output: bytes, sink: Sink, masker: Masker) -> None:
 def _mask(workdir: Workdir, values: Iterable[Any], in_terraform_data: Iterable[Any]) -> None:
     """Register sensitive values with the unit's masker.
 
-    `values` are masked only for display (`masker.hide`). The tool itself rejects an unmarked output that uses them.
-    The copies of the values `in_terraform_data` lose their mark, so the tool cannot do that. Those values become
-    secrets (`masker.add`), which means that nyl also refuses to store an output that contains them.
+    `values` are masked only for display (`masker.hide`), because the tool rejects an unmarked output that uses them.
+    A value `in_terraform_data` has an unmarked copy, which the tool allows in an output. It therefore becomes a secret
+    (`masker.add`), and nyl refuses to store an output that contains it.
     """
     context = workdir.context
     display_only = set(_texts(list(values)))
@@ -274,7 +275,7 @@ def _mask(workdir: Workdir, values: Iterable[Any], in_terraform_data: Iterable[A
 def _public_text(workdir: Workdir) -> str:
     """Join the names of the environment, the unit, and the module's blocks and attributes.
 
-    A value that occurs in this text is not masked, such as the username `database` in a unit of that name.
+    A value that is a substring of this text is not masked, such as the username `database` in a unit of that name.
     """
     declared = b" ".join(
         name for text in workdir.module_texts.values() for name in _BLOCK_OR_ATTRIBUTE_NAME.findall(text)
