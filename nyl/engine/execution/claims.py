@@ -11,6 +11,9 @@ unit that may be a leaving one under another name, like `database`, is a possibl
 3. `request`, which checks and reserves a unit's *static* claims, those that follow from its source, before it starts.
 4. `confirm`, which checks the claims that the unit's driver finds at run time, before the first effect.
 
+Steps 3 and 4 both call `_conflict_error`. Headings in the class separate the requests, scripts, successors, conflicts,
+owners and declarations. The functions after it produce the scripts' warnings, and read the owners from nyl's state.
+
 The rules compare `Claimant`s, which are units with their claims. A claimant is either a *declaration* in a commit, or
 an *owner*, which nyl's state records. Its `Claims` have one of these forms:
 
@@ -93,10 +96,11 @@ class Request(Struct, frozen=True):
         if self.error is not None:
             # A refused claim must not block the resource's owner.
             return self.unit.claims or {}
+        # Established claims take precedence, so that they keep their instance ids.
         return {**self.wanted, **rules.established(self.unit.claims)}
 
     def with_owner(self, observed: ObservedUnit) -> ObservedUnit:
-        """Add the resource's owner to the condition of a unit whose claim was refused."""
+        """Add the resource's owner, such as `prod/db`, to the condition of a unit whose claim was refused."""
         if self.error is None or observed.condition is None:
             return observed
         return replace(observed, condition=replace(observed.condition, owner=self.error.diagnostic.related))
@@ -112,7 +116,7 @@ class ClaimGuard:
     def __init__(self, states: States, units: RecordedUnits) -> None:
         self._states = states
         self._loader = units
-        """Loads the recorded units' files, and provides the workspace and this environment's name."""
+        """Loads the recorded units' files. It also has the workspace, and the name of the guard's *own* environment."""
         self._lock = Lock()
         self._own_units: dict[str, Claimant] = {}
         """This environment's units by name, with the claims that the run has reserved so far."""
@@ -193,7 +197,7 @@ class ClaimGuard:
         return declared
 
     def _static_error(self, request: Request, document: DesiredUnit, probed: Claims) -> NylError | None:
-        """Check the claims that are known before a unit starts."""
+        """Check the static claims for a conflict, then for a successor, then for a preview's takeover of resources."""
         if error := self._conflict_error(request):
             if _is_teardown_by_command(document) and self._conflicts_only_before_move(request):
                 return rules.with_reconcile_fix(request.unit, error)
@@ -232,7 +236,7 @@ class ClaimGuard:
             return None
 
     def _run_time_error(self, request: Request, found: Claims) -> NylError | None:
-        """Check the first claims that a driver reports, before its first effect."""
+        """Check a driver's first report: no other unit may use the resources, and the established ones must exist."""
         self._reread_other_states(request)
         error = self._conflict_error(request) or rules.continuity_error(request.unit, found)
         if self._is_preview and request.work is Work.TEARDOWN:
@@ -264,7 +268,8 @@ class ClaimGuard:
     def can_release(self, name: str) -> bool:
         """Return whether nyl may forget a preview's unit after its teardown was refused.
 
-        That is safe if the unit never used the resources, or if other environments have recorded all of them.
+        That is safe if the unit never used the resources. Otherwise, other environments must own a resource that the
+        teardown wanted, and every resource that the unit has established.
         """
         request = self.requests[name]
         if rules.is_new_to(request.unit, request.wanted):
@@ -303,6 +308,7 @@ class ClaimGuard:
             request = Request(recorded, Work.EXECUTION, wanted, declared, source_commit=source_commit)
             if error := self._conflict_error(request):
                 return error
+            # No owner conflicts with the script, but another unit may declare a claim that the script adds.
             added_claims = {name: ABSENT for name in wanted if name not in rules.established(recorded.claims)}
             if error := rules.duplicate_error(
                 replace(recorded, claims=added_claims), declared.candidates(added_claims)
@@ -370,7 +376,7 @@ class ClaimGuard:
         because `cache` may be its successor. If the resources of `cache` do not exist, it is a different unit, which
         a reconcile would run first. The plan therefore assumes that `cache` has run.
 
-        This method does not hold the lock throughout.
+        Unlike `request`, this method is not atomic: it holds the lock only during its calls of `request`.
         """
         request = self.request(document, Work.TEARDOWN, ledger, source_commit)
         if request is None or request.error is None:
@@ -437,9 +443,11 @@ class ClaimGuard:
         error = rules.execution_error(
             request.unit, request.wanted, owners, in_preview=self._is_preview, declared=at_source
         )
+        # Even without an owner, the first use of an existing resource is refused if another unit declares it too.
         return error or rules.adoption_error(request.unit, request.wanted, declared)
 
     def _teardown_conflict(self, request: Request, owners: list[Claimant], declared: list[Claimant]) -> NylError | None:
+        """Refuse to destroy a resource that another unit owns, declares, was refused or has as a successor."""
         if request.unit.is_script:
             declared = [other for other in declared if not self._is_renamed_at_head(other, request)]
         users = (*owners, *declared, *self._refused_units(), *self._successors_with_claims(request))
@@ -489,7 +497,7 @@ class ClaimGuard:
         for name, document in ledger.recorded.items():
             if name not in self._own_units and document.unit.uid is not None:
                 self._set_own_unit(_recorded_claimant(self._loader, document, ledger.observed_of(name)))
-        # These units have a dead run's record that this run has yet to import.
+        # The units whose records on a dead run's ref are not imported yet count as owners too.
         pending = set(ledger.takeover.pending)
         unfinished = _unfinished_claimants(self._loader, ledger.snapshot) if pending else ()
         self._dead_run_units = [unit for unit in unfinished if unit.name in pending]
@@ -709,7 +717,10 @@ def _recorded_claimant(units: RecordedUnits, document: DesiredUnit, observed: Ob
 def _recorded_claims(
     units: RecordedUnits, document: DesiredUnit, observed: ObservedUnit | None, *, applied: bool
 ) -> Claims | None:
-    """Return the claims that a unit's driver confirmed, or else those of its start record."""
+    """Return the claims that a unit's driver confirmed, or else those of its start record.
+
+    `applied` is whether the unit has a receipt.
+    """
     if document.unit.kind == SCRIPT_KIND:
         return rules.script_claims(document, observed)
     if observed and observed.claims:

@@ -223,7 +223,7 @@ def step_warnings(
     facts = RunFacts.dry_run(prepared.name, prepared.source)
     for name, recorded in _current_scripts(prepared, resolutions, ledger).items():
         document = desired_document(facts, prepared.units[name], resolutions[name], recorded)
-        # Unsafe files never replace the document, so omit `step_files`. Another change, as to the spec, still does.
+        # Omit `step_files`, because unsafe files alone never cause a new document. An edit of the spec still does.
         keeps_recorded_commit = not changed_without_running(recorded, document)
         if warning := prepared.step_files.warning(recorded, document, is_kept=keeps_recorded_commit):
             yield warning

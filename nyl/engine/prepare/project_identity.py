@@ -33,7 +33,7 @@ class RecordedOwner(Struct, frozen=True):
     commits: tuple[str, ...]
     """The recorded source commits, latest first."""
     in_own_repository: bool
-    """Whether both projects keep the state or tree with their sources. They are then in the same repository."""
+    """Whether the owner and the workspace both keep the state or tree with their sources, and so share a repository."""
     is_declared_by: Callable[[Project], bool]
     """Whether a project declares the state's Environment, or the tree's DeploymentTarget."""
     is_empty: bool = False

@@ -8,11 +8,16 @@ Suppose that a PromotionPath, or "path", leads from dev to prod. prod stores a *
 * `--revision v1` *names* a version. It is a rollback, which *restores* the record of v1 and rejects v2. The next
   promotion must name its version too (`record.pauses`).
 * If no reconcile has deployed v2, that rollback only *withdraws* it, and the next promotion need not name a version.
+* If dev itself has gone back from v3, or reverted one of its changes, v3 is *undone*. It is promoted only if named.
 
-Tests count in dev and the environments before it, and rollbacks also in prod. Together, these are the "stages".
+The *stages* are prod, dev and the environments before dev. A version is rejected if a promotion has rolled any stage
+back from it, or if it has failed a test in a stage before prod.
 
-`decide` is the entry point, and asks a `Search` about the versions and records. Throughout, `state` is one version of
-the source (a `SettledState`), and not nyl's state as a whole.
+`decide` is the entry point. It takes a rollback's record from `Search.restored`, or else a version from `Search.find`,
+and then checks the request's options. If no version qualifies, `_no_evidence` explains why.
+
+Throughout, `state` is one version of the source (a `SettledState`), and not nyl's state as a whole. Its ID is its
+`desired_commit`, a commit of the state branch, which `states.named` looks up. Its `source_commit` is the deployed code.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -92,7 +97,7 @@ class PromoteRequest(Struct, frozen=True):
 
 
 class Promotion(Struct, frozen=True):
-    """The decision to record a state, or to repeat the `restored` record."""
+    """The decision to record a state or, in a rollback, to repeat the earlier record `restored`."""
 
     state: SettledState | None
     """None if the source's history no longer has the state of the restored record."""
@@ -105,10 +110,10 @@ class Promotion(Struct, frozen=True):
 
 
 class Search(Struct, frozen=True, dict=True):
-    """The source's `states` and the target's newest `records`, by path, as one request sees them.
+    """Finds the version to promote for one request.
 
-    `stages` reads the histories of the source repository and of all stages. Without it, the checks that need those
-    histories find nothing.
+    `states` are the source's versions, newest first. `records` has the target's newest record for each path name.
+    `stages` reads the Git history and the stages' states. Without it, the checks that need those find nothing.
     """
 
     path: PromotionPath
@@ -126,7 +131,7 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def previous(self) -> PromotionRecord | None:
-        """The promotion that the next one follows: `record`, or after a rename the record of the path's former name."""
+        """The last promotion. It is `record`, unless the path was renamed and has a record only under its old name."""
         of_removed_paths = (record for name, record in self.records.items() if name not in self.declared_paths)
         return self.record or next(iter(records_of(self.path, of_removed_paths, self.declared_paths)), None)
 
@@ -139,7 +144,7 @@ class Search(Struct, frozen=True, dict=True):
 
     @property
     def newest(self) -> SettledState | None:
-        """The newest state that the request allows, whether or not it qualifies."""
+        """The newest candidate (see `_candidates`), whether or not it qualifies."""
         return next(self._candidates(), None)
 
     @cached_property
@@ -165,7 +170,7 @@ class Search(Struct, frozen=True, dict=True):
     def withdraws(self, restored: PromotionRecord) -> bool:
         """Return whether a rollback only withdraws undeployed promotions, because the target still runs `restored`."""
         if restored is self.previous or self.stages is None:
-            return restored.withdraws
+            return restored.withdraws  # Repeating a rollback does not change whether it was a withdrawal.
         name = self.path.to_environment
         target = self.stages.log(name).states.snapshot
         environment = self.stages.workspace.worktree.environments[name]
@@ -182,7 +187,7 @@ class Search(Struct, frozen=True, dict=True):
         return Version.of(running) == Version.of(restored)
 
     def find(self) -> SettledState | None:
-        """Return the newest allowed state that qualifies, or that is already promoted, even if it has failed since."""
+        """Return the newest candidate that qualifies, or that is already promoted, even if it has failed since."""
         return next((state for state in self._candidates() if self.is_promoted(state) or not self.missing(state)), None)
 
     def is_promoted(self, state: SettledState) -> bool:
@@ -190,7 +195,7 @@ class Search(Struct, frozen=True, dict=True):
         return _is_recorded(self.record, self.path, state)
 
     def missing(self, state: SettledState) -> tuple[str, ...]:
-        """Return the reasons not to promote a state: it goes back, is rejected, lacks evidence or was undone."""
+        """Return why a state does not qualify: it goes back, is rejected, lacks evidence or was undone."""
         commit = state.settled.source_commit
         source = self.path.from_environment
         is_automatic = not self.request.names_state
@@ -210,7 +215,8 @@ class Search(Struct, frozen=True, dict=True):
         """Return what has rejected a record's version since it was promoted."""
         state = self.states.named(record.state.desired_commit)
         found = self.stages.rejections(self.path, Version.of(record), state, record) if self.stages else ()
-        # The target has accepted this version before, so an outage elsewhere must not prevent a rollback to it.
+        # Leave out the rejections that a person accepted in this promotion. Also leave out unreadable stages: the
+        # target has accepted this version before, so an outage elsewhere must not prevent a rollback to it.
         return tuple(each for each in found if not (isinstance(each, UnreadableStage) or is_overridden(each, record)))
 
     def rejections(self, state: SettledState) -> tuple[Rejection, ...]:
@@ -219,8 +225,8 @@ class Search(Struct, frozen=True, dict=True):
         values = available_values(self.path, state)
         version = Version(commit, None if values is None else serialized_values(values))
         from_stages = self.stages.rejections(self.path, version, state) if self.stages else ()
-        # `found` judges by source commit. A `fail` that is stored with the state's own receipts counts too, even if it
-        # was recorded for another commit, or another deployment of this commit has passed since.
+        # The stages look up failed tests by source commit. Add each `fail` that is stored with the state's own
+        # receipts, even if it was recorded for another commit, or another deployment of this commit has passed since.
         source = self.path.from_environment
         already_found = {
             (each.scope, each.name)
@@ -261,7 +267,7 @@ class Search(Struct, frozen=True, dict=True):
         return promoted is not None and _settled_before(state, promoted)
 
     def source_rollback(self, state: SettledState) -> str:
-        """Return a message if the source has *undone* a state, by going back or reverting part of it. Empty if not."""
+        """Return a message if the source has undone a state, or else an empty string."""
         if self.stages is None:
             return ""
         earlier: list[SettledState] = []
@@ -272,7 +278,7 @@ class Search(Struct, frozen=True, dict=True):
         return f"Environment {self.path.from_environment} has undone commit {state.settled.source_commit[:12]}."
 
     def _candidates(self) -> Iterator[SettledState]:
-        """Yield the states that the request allows, newest first."""
+        """Yield the states that the request names or, if it names none, the recent ones. The newest comes first."""
         request = self.request
         record = self.record
         if request.state_revision is not None:
@@ -346,6 +352,7 @@ def is_applied(record: PromotionRecord, target: StateSnapshot, environment: Envi
     stored = target.environment_record
     if stored is None or record.sequence > (stored.applied_promotion_sequence or 0):
         return False
+    # Only the path in the target's `source` supplies its commit, so a hotfix cannot replace the record of another path.
     return record.path != environment.source.promotion_path or record.source_commit == stored.source_commit
 
 
@@ -360,7 +367,7 @@ def _repeats_record(search: Search, state: SettledState | None) -> bool:
 
 
 def _overrides_later_rejection(search: Search) -> bool:
-    """Overriding a rejection that arrived after the promotion takes a new record of the same version."""
+    """Return whether --allow-rejected accepts a rejection since the last promotion. A new record must store that."""
     previous = search.previous
     return bool(search.request.allows_rejected and previous and search.later_rejections(previous))
 
@@ -397,7 +404,7 @@ def _promote_state(search: Search, state: SettledState | None, sequence: int) ->
 
 
 def _check_confirmed(search: Search, *, is_rollback: bool) -> None:
-    """Require a named version and a reason, so that an automatic promotion neither starts nor undoes a rollback."""
+    """Require a named version and a reason for a rollback and the promotion after it, so neither is automatic."""
     previous = search.previous
     if search.request.names_state and search.request.reason:
         return
@@ -456,7 +463,7 @@ def _override_fix(search: Search, commit: str) -> str:
 
 
 def _no_evidence(search: Search) -> NylError:
-    """Explain why the newest allowed state does not qualify, or that there is none."""
+    """Explain why the newest candidate does not qualify, or that there is none."""
     request = search.request
     source = search.path.from_environment
     newest = search.newest

@@ -18,6 +18,7 @@ the field with `attempts_of`, which ignores void attempts. These functions updat
     start_record            before an execution
     with_teardown_copy      before the execution of a preview's script
     without_start           after a failure that had no effect
+    inherit_attempts        when `movedFrom` merges the records of two units
     with_producers          to record more producers
     with_known_attempts     before the unit's condition is cleared or replaced
     without_void_attempts   after a success
@@ -64,15 +65,15 @@ def attempts_of(document: DesiredUnit, observed: ObservedUnit | None) -> Attempt
 
 
 def has_attempt(document: DesiredUnit | None, observed: ObservedUnit | None) -> bool:
-    """Return whether an attempt has started since the unit's receipt, which is then no longer current."""
+    """Return whether an attempt may have had effects since the unit's receipt. The unit is then not current."""
     return document is not None and attempts_of(document, observed).started
 
 
 def applied_states(document: DesiredUnit | None, observed: ObservedUnit | None) -> frozenset[str]:
     """Return the lineage and serial of each Terraform state that the last success wrote: {"lineage 4f2a, serial 5"}.
 
-    They are recorded in the unit's claims. A later attempt, even an interrupted plan, overwrites them with whichever
-    serial it finds. The result is therefore empty after an attempt, and after `nyl exec` (a `repair`).
+    These strings are the values of `observed.claims`. A later attempt, even an interrupted plan, overwrites them with
+    whichever serial it finds. The result is therefore empty after an attempt, and after `nyl exec` (a `repair`).
     """
     if observed is None or observed.repair or has_attempt(document, observed):
         return frozenset()
@@ -180,10 +181,11 @@ def declared_producers(document: DesiredUnit) -> Iterator[Producer]:
 def start_record(document: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document of an execution that is about to start, with its `attempts` filled in.
 
-    `previous` is the unit's recorded document. If the unit may have resources, its last success and attempts are kept.
+    In the module's example, `document` has bucket B and replaces `previous`, the stored document with bucket A. If the
+    unit may have resources, the new `attempts` keep what `previous` knows: the last success and the earlier attempts.
     """
     attempts = _empty_attempts_after(observed.receipt if observed else None, started=True)
-    # `document` may already be a start record, as when a dead run is imported.
+    # If `document` is already a start record, as when a dead run is imported, keep the producers that it has collected.
     producers = document.attempts.producers if document.attempts else tuple(declared_producers(document))
     if previous is not None and may_exist(previous, observed):
         earlier_attempts = attempts_of(previous, observed)
@@ -205,7 +207,7 @@ def _changes_teardown(previous: DesiredUnit, document: DesiredUnit) -> bool:
 def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Add a script's document to `attempts.versions`, so that a preview can tear it down if it does not succeed.
 
-    To limit the size of the state, the copy replaces any earlier copy with the same declared teardown inputs.
+    The state keeps one copy for each set of declared `TEARDOWN_INPUTS`, the newest, which limits its size.
     """
     attempts = attempts_of(document, observed)
     if document.unit.kind != SCRIPT_KIND or not attempts.started:
@@ -219,8 +221,8 @@ def with_teardown_copy(document: DesiredUnit, observed: ObservedUnit | None) -> 
 def without_start(started: DesiredUnit, previous: DesiredUnit | None, observed: ObservedUnit | None) -> DesiredUnit:
     """Return the document that replaces the start record of an execution which failed before its first effect.
 
-    The argument `started` is that start record. `previous` and `observed` are from before the execution, so earlier
-    attempts remain.
+    The argument `started` is that start record, and not the flag `attempts.started`. `previous` and `observed` are the
+    unit's documents from before the execution. If it may have resources, that spec and its attempts are restored.
     """
     if previous is None or not may_exist(previous, observed):
         # The unit has no resources, so it gives up its claims. None means that claims were not recorded at all.
@@ -270,7 +272,8 @@ def with_producers(document: DesiredUnit, observed: ObservedUnit | None, added: 
 def with_known_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> DesiredUnit:
     """Copy the result of `attempts_of` to `document.attempts`, before the unit's condition is cleared or replaced.
 
-    An attempt that was only inferred from that condition would otherwise be forgotten.
+    For example, an older release recorded a failed execution only as a condition. Once `nyl recover --retry` has
+    cleared that condition, nothing else would show the attempt.
     """
     if observed is None or observed.condition is None:
         return document
@@ -340,6 +343,7 @@ def _inferred_attempts(document: DesiredUnit, observed: ObservedUnit | None) -> 
 
 
 def _observed_shows_effects(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
+    """Return whether an abandoned teardown, or a failed or uncertain execution, may have changed resources."""
     if observed is None:
         return False
     # A teardown that a person stopped halfway may have destroyed some of the resources.
@@ -353,7 +357,7 @@ def _observed_shows_effects(document: DesiredUnit, observed: ObservedUnit | None
 
 
 def _was_refused_every_claim(document: DesiredUnit, observed: ObservedUnit | None) -> bool:
-    """Return whether an older nyl release stopped a new unit, before any effect, because its claims were refused."""
+    """Return whether a new unit had no effect because its claims were refused, as older nyl releases recorded that."""
     if observed is None or observed.condition is None:
         return False
     if observed.receipt or observed.claims:

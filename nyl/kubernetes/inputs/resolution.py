@@ -12,8 +12,8 @@ A target selects its Releases through ApplicationGroups ("groups"), so a Release
 Release. They call `read_overrides` and `check_overrides`, and then either `binding_group` and `resolve_release` to use
 a target's bindings, or `unbound_inputs` to use none.
 
-A `fromPublication` binding reads a "state file" from the branch to which the target is published. The file is "carried"
-if the binding also has `carryFileFromWorktree`, an untracked "carry file" that nyl publishes as the state file.
+A `fromPublication` binding reads a "state file" from the branch to which the target is published. If the binding also
+has `carryFileFromWorktree`, nyl publishes that untracked "carry file" as the state file, which is then "carried".
 """
 
 import json

@@ -167,7 +167,7 @@ def withdrawal_of_applications(index: Index, children: Collection[ChildApplicati
 
 def withdrawal_of_tree(index: Index, digests: Mapping[str, str]) -> Withdrawal:
     """Plan the removal of a tree, except modified files. `digests` covers the indexed files that exist."""
-    indexed = {**index.kept, **index.files}
+    indexed = {**index.kept, **index.files}  # `kept` has the files of removed Applications with delete hooks
     return Withdrawal(tuple(sorted(path for path, digest in indexed.items() if digests.get(path) == digest)), None)
 
 

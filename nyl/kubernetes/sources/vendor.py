@@ -394,7 +394,7 @@ def write_snapshot(root: Path, folder: str, entries: Mapping[str, str], contents
     """
     directory = root / folder
     _reject_symlinks(root, folder)
-    wanted = {f"{_FILES}/{digest}": contents.get(key) for key, digest in entries.items()}
+    wanted = {f"{_FILES}/{digest}": contents.get(key) for key, digest in entries.items()}  # None: already on disk
     texts = {".gitattributes": _ATTRIBUTES.encode(), ".gitignore": _IGNORE.encode()}
     changed: list[str] = []
     try:

@@ -60,8 +60,9 @@ class StateSnapshot(Struct, frozen=True):
     desired_commit: str
     observed_commit: str
     record: StateRecord
+    """The file state.yaml, which marks the state as initialized."""
     environment_record: EnvironmentRecord | None = None
-    """None until the first transition."""
+    """The environment as the last transition resolved it. None until the first transition."""
     desired: Mapping[str, DesiredUnit] = {}
     observed: Mapping[str, ObservedUnit] = {}
     lease: Lease | None = None

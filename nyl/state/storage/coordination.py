@@ -161,7 +161,8 @@ class CoordinationReader:
 
         `signals` has the tip of each run's signals ref. `alive` has the IDs of the runs that are still in progress.
         """
-        # A transition commit marks the lease as landed, and lists in it the signals refs whose holds it has recorded.
+        # A lease is `LANDED` once its run has pushed the transition commit. `received` then has the tip of each signals
+        # ref whose holds that commit recorded.
         recorded_tips = lease.received if lease and lease.state is LeaseState.LANDED else {}
         holds_by_run = {}
         for run, tip in signals.items():

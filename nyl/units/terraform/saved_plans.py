@@ -76,7 +76,7 @@ def read_prior_state(workdir: Workdir, file: Path) -> PriorState | None:
 
 
 def pulled_state(state: Mapping[str, Any]) -> PriorState:
-    """Summarize a state that was read from the backend. It is empty if there is no state yet."""
+    """Summarize a state that was read from the backend. `state` is empty if there is none yet."""
     addresses = frozenset(_addresses(state))
     return PriorState(state.get("lineage", ""), state.get("serial", 0), outputs_of(state), addresses=addresses)
 

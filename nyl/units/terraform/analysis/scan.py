@@ -285,7 +285,7 @@ def _file_warnings(request: RootScan, reads: FileReads, program_blocks: Sequence
         yield from _built_archive_warnings(reads)
     if request.spec["checkout"] == "files":
         yield from map(_partial_checkout_warning, (*program_blocks, *reads.unbounded))
-    # If no fully known path refers to a listed file, assume that an unknown path does.
+    # If `spec.files` lists a file that no known path reads, assume that the user listed it for an unknown path.
     lists_other_files = not reads.required.issuperset(request.listed)
     yield from path_warnings(reads, lists_data=lists_other_files)
 

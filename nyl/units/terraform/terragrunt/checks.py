@@ -140,7 +140,7 @@ def is_apply_only(commands: Collection[str]) -> bool:
 def shared_variables(config: TerragruntConfig) -> list[str]:
     """Return the `TF_VAR_` variables that one `extra_arguments` block sets for both `plan` and `apply`.
 
-    nyl does not compare their values between the two commands, because a value such as a token can differ each time.
+    When nyl compares an apply with its plan, it lets these variables differ, because a token can be new each time.
     """
     shared: list[str] = []
     for _, attribute in config.blocks("terraform", "extra_arguments"):

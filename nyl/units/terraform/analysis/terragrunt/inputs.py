@@ -76,8 +76,8 @@ def _module_inputs(
     def analyze(module: Module) -> DiscoveredInputs:
         return discover_inputs(_module_spec(spec, module.directory), program, source, project)
 
-    # The order matters. The first call searches the files in `config.reads`, and the second adds the module's own files
-    # to them. Those need no search, because `analyze` follows their `module` blocks.
+    # Search the files in `config.reads` for `module` blocks before `_add_source_modules` adds the module's own files.
+    # The module's files need no search, because `analyze` follows their `module` blocks.
     added_sources = _sources_of_added_blocks(config)
     roots = _add_source_modules(config, spec)
 
@@ -175,7 +175,7 @@ def _unknown_file_warnings(config: TerragruntConfig) -> Iterator[Diagnostic]:
         first_command_by_file.setdefault(location.file, location)
     for location in first_command_by_file.values():
         yield untracked_warning(location, "nyl cannot determine which files `run_cmd` reads.", fix)
-    # `unread` has the Terragrunt files that nyl cannot parse, and the includes and reads of one with an unknown path.
+    # `unread` has the files that nyl cannot parse, and each `include` or `read_terragrunt_config` with an unknown path.
     # `path_warnings` has already reported the paths that could refer to any file, which are in `unbounded`.
     already_reported = config.reads.unbounded | config.syntax_errors
     for location in config.unread - already_reported:
