@@ -61,8 +61,9 @@ class HeldOutput:
     Standard output goes through `after_progress`, which prints the progress messages, and holds the rest in `data`
     until `release`. An apply calls `hold` directly, for its outputs.
 
-    Standard error is held until `release_errors`. For that, both context managers replace the context's `sink`, the
-    function that prints a line. Only a `UnitContext` has a `sink`. With any other context, no line is delayed.
+    Standard error is held until `release_errors`: from the first error on, or all of it in `before_state_is_masked`.
+    For that, both context managers replace the context's `sink`, the function that prints a line. Only a `UnitContext`
+    has a `sink`. With any other context, no line is delayed.
     """
 
     def __init__(self, context: ExecutionContext) -> None:
