@@ -109,24 +109,29 @@ class MergedPlans:
             yield unit, approved_destructions(destruction, commits, runs[unit], comments_of)
 
     def _read_runs(
-        self, transitions: Iterator[TransitionCommit], planned: Mapping[str, Destruction], commits: Sequence[Commit]
+        self,
+        transitions: Iterator[TransitionCommit],
+        planned: Mapping[str, Destruction],
+        branch_commits: Sequence[Commit],
     ) -> dict[str, list[UnitRun]]:
         """Return each unit's runs, newest first. Reading stops when no older run can have used up another comment."""
         runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
-        unfinished_units = set(planned)
+        units_to_search = set(planned)
         # A state commit includes the results of all earlier ones. The newest come first, so this set only grows.
-        this_and_later_commits = frozenset[str]()
+        state_commits_read = frozenset[str]()
         for transition in islice(transitions, _MAX_TRANSITIONS):
-            this_and_later_commits |= {transition.commit}
+            state_commits_read |= {transition.commit}
             time = transition.at.ns / 1e9
-            for unit in unfinished_units:
-                runs[unit] += self._runs_in(transition, planned[unit].names, this_and_later_commits)
-            unfinished_units = {unit for unit in unfinished_units if _needs_earlier_runs(runs[unit], commits, time)}
-            if not unfinished_units:
+            for unit in units_to_search:
+                runs[unit] += self._runs_in(transition, planned[unit].names, state_commits_read)
+            units_to_search = {
+                unit for unit in units_to_search if _needs_earlier_runs(runs[unit], branch_commits, time)
+            }
+            if not units_to_search:
                 break
-            if len(this_and_later_commits) == _MAX_TRANSITIONS:
+            if len(state_commits_read) == _MAX_TRANSITIONS:
                 # The unread history may end with a rollback. Assume one, which uses up the comments before this time.
-                for unit in unfinished_units:
+                for unit in units_to_search:
                     runs[unit].append(UnitRun(time, is_override=True))
         return runs
 
@@ -153,10 +158,10 @@ class MergedPlans:
                 )
 
     def _plan_comments(
-        self, commits: Sequence[str], unit: str, planned: Destruction, commit: str
+        self, commit_ids: Sequence[str], unit: str, planned: Destruction, commit: str
     ) -> Iterator[PlanComment]:
-        """Yield a unit's part in the comments of the pull request that `commit` merged. `commits` are newest first."""
-        index = commits.index(commit)
+        """Yield a unit's part in the comments of the pull request that `commit` merged. The IDs are newest first."""
+        index = commit_ids.index(commit)
         if index >= _MAX_COMMITS:
             return
         for request in _merged_by_commit(self._pull_requests_of(commit), commit, self._repository):
@@ -170,7 +175,7 @@ class MergedPlans:
                     comment = replace(comment, is_unattended=self._is_unattended(request))
                 # A later commit that edits the same lines may have undone the change that the comment shows.
                 if unit in shown_plan.units:
-                    comment = replace(comment, overwritten_by=frozenset(self._overwriters(request, commits, index)))
+                    comment = replace(comment, overwritten_by=frozenset(self._overwriters(request, commit_ids, index)))
                 yield comment
 
     def _read_shown_plans(self, request: PullRequest) -> list[ShownEnvironment]:
@@ -184,16 +189,16 @@ class MergedPlans:
                     plans.append(plan)
         return plans
 
-    def _overwriters(self, request: PullRequest, commits: Sequence[str], index: int) -> Iterator[int | None]:
+    def _overwriters(self, request: PullRequest, commit_ids: Sequence[str], index: int) -> Iterator[int | None]:
         """Find the later commits that overwrote lines of `request`, which was merged as `commits[index]`.
 
         Yields the number of each such commit's pull request, or None for a direct push.
         """
-        later_commits = commits[:index]
-        earlier_commits = commits[index + 1 :]
+        later_commits = commit_ids[:index]
+        earlier_commits = commit_ids[index + 1 :]
         if not later_commits or not earlier_commits:
             return
-        own_hunks = self._hunks(self._base_of(request, earlier_commits), commits[index])
+        own_hunks = self._hunks(self._base_of(request, earlier_commits), commit_ids[index])
         for commit in later_commits:
             later_hunks = self._hunks(f"{commit}^", commit)
             if any(later.overwrites(own) for later, own in product(later_hunks, own_hunks)):

@@ -123,11 +123,10 @@ class _Comparison:
             for row in section.units
             if _has_work(row)
         }
-        # Each `_find_x` method is called through its cached form `_x`. `_origin` recurses into a unit's producers, but
-        # the plan lists those first, so their origins are usually cached.
-        self._origin = cache(self._find_origin)
-        self._environment_origin = cache(self._find_environment_origin)
-        self._sides = cache(self._find_sides)
+        # `_find_origin` recurses into producers. The plan lists those first, so their origins are usually cached.
+        self._cached_origin = cache(self._find_origin)
+        self._cached_environment_origin = cache(self._find_environment_origin)
+        self._cached_sides = cache(self._find_sides)
         self._units_with_new_secrets = cache(self._find_units_with_new_secrets)
 
     def marked(self, section: EnvironmentReport) -> EnvironmentReport:
@@ -139,13 +138,13 @@ class _Comparison:
         if section.awaits_promotion or not any(map(_has_work, section.units)):
             return section
         name = section.environment
-        compares_each_unit = self._environment_origin(name) is None
+        compares_each_unit = self._cached_environment_origin(name) is None
         if compares_each_unit:
-            section = replace(section, base_source=self._sides(name).old.source.commit)
+            section = replace(section, base_source=self._cached_sides(name).old.source.commit)
         units = []
         for row in section.units:
             if _has_work(row):
-                origin = self._origin(UnitAddress(row.unit, name))
+                origin = self._cached_origin(UnitAddress(row.unit, name))
                 row = replace(row, on_base=origin is _Origin.BASE, is_uncompared=origin is _Origin.UNKNOWN)
             units.append(row)
         return replace(section, units=tuple(units))
@@ -156,7 +155,7 @@ class _Comparison:
             origin = self._origin_from_settings(environment)
             if origin is None:
                 # Read both sides now, so that an invalid one is handled below instead of failing in `_find_origin`.
-                self._sides(environment)
+                self._cached_sides(environment)
         except NylError as error:
             adds_project = error.diagnostic.code is Code.PROJECT_MISSING
             return _Origin.PULL_REQUEST if adds_project else _Origin.UNKNOWN
@@ -168,13 +167,13 @@ class _Comparison:
         commit = self._planned_commits[environment]
         if commit is None or not SourceRemote(workspace).has_commit(self._base):
             return _Origin.UNKNOWN
-        before = workspace.project_at(self._base).environments.get(environment)
-        after = workspace.worktree.environments[environment]
-        if before is None or before.state != after.state:
+        old_settings = workspace.project_at(self._base).environments.get(environment)
+        new_settings = workspace.worktree.environments[environment]
+        if old_settings is None or old_settings.state != new_settings.state:
             return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
         # `source` is the setting that selects the commit to deploy: a branch, a pin or a promotion.
-        if before.source != after.source:
-            if before.source.promotion_path:
+        if old_settings.source != new_settings.source:
+            if old_settings.source.promotion_path:
                 trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
                 return _Origin.UNKNOWN
             return None  # The units are compared with the commit that the old `source` selects.
@@ -186,9 +185,9 @@ class _Comparison:
     def _find_origin(self, address: UnitAddress) -> _Origin:
         """Compare a unit's declaration and files, then its producers. Its fingerprint is slow, so it comes last."""
         environment = str(address.environment)
-        if origin := self._environment_origin(environment):
+        if origin := self._cached_environment_origin(environment):
             return origin
-        old, new = self._sides(environment)
+        old, new = self._cached_sides(environment)
         row = self._rows_with_work[address]
         is_edited = unit_inputs(old, row.unit) != unit_inputs(new, row.unit)
         if is_edited or row.unit in self._units_with_new_secrets(environment):
@@ -196,7 +195,7 @@ class _Comparison:
         # A teardown uses the recorded inputs, so no fingerprint or producer causes it.
         if row.unit not in new.units or row.verdict is Action.TEARDOWN:
             return _Origin.BASE
-        producer_origins = {self._origin(producer) for producer in self._changing_producers(new, row)}
+        producer_origins = {self._cached_origin(producer) for producer in self._changing_producers(new, row)}
         if _Origin.PULL_REQUEST in producer_origins:
             return _Origin.PULL_REQUEST
         fingerprint_origin = self._fingerprint_origin(old, new, row)

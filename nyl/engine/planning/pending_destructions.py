@@ -62,19 +62,19 @@ def shared_destructions(
       The other plan may not mask it.
     """
     # A `leftover` is an object that a failed apply left behind. The pull request that fixes the failure may destroy it.
-    waiting = {change for change in lost_resources(at_base) if not change.leftover}
-    moved = {change.address for change in proposed if change.action is ResourceAction.MOVE}
+    base_losses = {change for change in lost_resources(at_base) if not change.leftover}
+    moved_addresses = {change.address for change in proposed if change.action is ResourceAction.MOVE}
     # If the pull request has a waiting change at the same address, no other resource may match that change by type.
-    unmatched_types = {_type_and_action(change) for change in waiting.difference(proposed)}
-    types_masked_at_base = {_type_and_action(change) for change in waiting if MASK in change.address}
+    unmatched_base_types = {_type_and_action(change) for change in base_losses.difference(proposed)}
+    types_masked_at_base = {_type_and_action(change) for change in base_losses if MASK in change.address}
 
     def matches_by_type(change: ResourceChange) -> bool:
-        if _type_and_action(change) not in unmatched_types:
+        if _type_and_action(change) not in unmatched_base_types:
             return False
         is_masked = MASK in change.address or _type_and_action(change) in types_masked_at_base
-        return is_masked or change.address in moved
+        return is_masked or change.address in moved_addresses
 
-    return tuple(change for change in lost_resources(proposed) if change in waiting or matches_by_type(change))
+    return tuple(change for change in lost_resources(proposed) if change in base_losses or matches_by_type(change))
 
 
 def _type_and_action(change: ResourceChange) -> tuple[str, ResourceAction]:

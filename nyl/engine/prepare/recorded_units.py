@@ -138,13 +138,13 @@ class RecordedUnits(Struct, dict=True):
         unit = self._checked(document)
         # `afterwards` leaves out the inputs that only an execution needs.
         inputs = declared_inputs(unit).afterwards
-        sources = UnitContents(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
-        files_by_unit = self._input_reader.read([sources])
+        unit_contents = UnitContents(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
+        input_files_by_unit = self._input_reader.read([unit_contents])
         has_producers = unit.rendered.depends_on or document.provenance
         if is_terraform(unit.rendered) and has_producers:
             sensitive_names = self._sensitive_output_names(document)
             unit = replace(unit, rendered=replace(unit.rendered, sensitive_reads=sensitive_names))
-        return RecordedUnit(document, unit, plan_checkouts(sources, files_by_unit[unit.name]))
+        return RecordedUnit(document, unit, plan_checkouts(unit_contents, input_files_by_unit[unit.name]))
 
     def _sensitive_output_names(self, document: DesiredUnit) -> tuple[str, ...]:
         """Return the names of the sensitive outputs in the other Terraform states that a unit reads.
@@ -191,13 +191,15 @@ class RecordedUnits(Struct, dict=True):
         if document.unit.kind == SCRIPT_KIND and document.deletion is not None:
             # A script can read files that are not its inputs, so another commit's files may name other resources.
             return self._content(None, commit)
-        substitutes = partial(self._project_substitutes, document)
-        return self._content_or_substitute(document, MAIN, url=None, commit=commit, search=substitutes)
+        search_substitutes = partial(self._project_substitutes, document)
+        return self._content_or_substitute(document, MAIN, url=None, commit=commit, search=search_substitutes)
 
     def _field_content(self, document: DesiredUnit, field: SourceField, project_content: Content) -> Content:
         record = document.inputs.sources[field.pointer]
-        substitutes = partial(self._field_substitutes, document, field, project_content)
-        return self._content_or_substitute(document, field.pointer, record.repository, record.commit, substitutes)
+        search_substitutes = partial(self._field_substitutes, document, field, project_content)
+        return self._content_or_substitute(
+            document, field.pointer, record.repository, record.commit, search_substitutes
+        )
 
     def _content_or_substitute(
         self, document: DesiredUnit, pointer: str, url: str | None, commit: str, search: Callable[[], Iterator[Content]]
@@ -219,8 +221,8 @@ class RecordedUnits(Struct, dict=True):
         for commit in self._versions.commits_with_spec(document):
             content = self._content(None, commit)
             fields = declared_inputs(self._checked(document)).sources
-            pointers = [field.pointer for field in fields if _is_in_source_commit(document, field)]
-            contents = dict.fromkeys((MAIN, *pointers), content)
+            field_pointers = [field.pointer for field in fields if _is_in_source_commit(document, field)]
+            contents = dict.fromkeys((MAIN, *field_pointers), content)
             if self._has_recorded_files(document, contents, contents.keys()):
                 yield content
 

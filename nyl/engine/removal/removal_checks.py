@@ -84,15 +84,15 @@ def check_removals(
     warnings = []
     for name, document in leaving.items():
         updated = kinds.with_policy(document, policies[name])
-        last_declared_at = None
+        spared_since_commit = None
         if forks is not None:
-            last_declared_at = _commit_if_spared(prepared, ledger, forks, kinds, updated)
-        if last_declared_at:
-            updated = mark_retained(updated, last_declared_at)
+            spared_since_commit = _commit_if_spared(prepared, ledger, forks, kinds, updated)
+        if spared_since_commit:
+            updated = mark_retained(updated, spared_since_commit)
             # Without a teardown, the user has nothing to decide. If the name is declared with another kind, the
             # tombstone is released immediately. Neither case needs a warning.
             if kinds.tears_down(document) and name not in prepared.kinds:
-                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, last_declared_at))
+                warnings.append(kept_warning(prepared.name, name, prepared.source.commit, spared_since_commit))
         if updated != ledger.desired_of(name):
             ledger.desired[name] = updated
     ledger.rolled_back = _declared_in_checkout(workspace, prepared, leaving.values())
@@ -109,10 +109,10 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         # The policy is final once a teardown is requested or has started, and for a tombstone that is not spared.
         if not can_change_policy(document):
             continue
-        last_declared_at = spared_since(document)
-        if last_declared_at is None:
+        spared_since_commit = spared_since(document)
+        if spared_since_commit is None:
             leaving[name] = document
-        elif forks is not None and forks.removes(document, last_declared_at):
+        elif forks is not None and forks.removes(document, spared_since_commit):
             # An earlier run spared the unit, but this commit has removed it, so it leaves like an active one.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
@@ -125,7 +125,7 @@ def _newest_policies(
     # A pull request is read as one commit. A squash merge would drop a Retain that only its intermediate commits have.
     commit = as_squashed(workspace, prepared.source)
     policies = deletion_policies(workspace, prepared.environment, commit, documents, _deployed_commit(ledger))
-    retained = _retained_in_checkout(workspace, prepared.environment, _base_commit(prepared), documents)
+    retained = _retained_in_checkout(workspace, prepared.environment, _source_or_snapshot_base(prepared), documents)
     return policies | dict.fromkeys(retained, DeletionPolicy.RETAIN)
 
 
@@ -179,7 +179,7 @@ def _deployed_commit(ledger: Ledger) -> str | None:
     return record.source_commit if record else None
 
 
-def _base_commit(prepared: PreparedEnvironment) -> str | None:
+def _source_or_snapshot_base(prepared: PreparedEnvironment) -> str | None:
     """Return the source commit, or the commit that a snapshot of the working tree is based on."""
     source = prepared.source
     return source.snapshot.base if source.snapshot else source.commit
@@ -190,7 +190,7 @@ def _declared_in_checkout(
 ) -> frozenset[str]:
     """Return the leaving units that HEAD enables, if the source commit does not contain HEAD."""
     head = workspace.head
-    source = _base_commit(prepared)
+    source = _source_or_snapshot_base(prepared)
     if head is None or source is None:
         return frozenset()
     # An outdated checkout still declares the units that the source commit removed on purpose.
@@ -459,13 +459,13 @@ class RemovalEvidence:
             yield from self._files.encoded_since(before, unit.kind, last.name)
 
         # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
-        namesakes = self._files.namesakes(last.file)  # the encoded files with that name, in any directory
-        if not namesakes:
+        files_with_same_name = self._files.namesakes(last.file)  # the encoded files with that name, in any directory
+        if not files_with_same_name:
             return
         if self._deployed is None or not self._history.has_commit(self._deployed):
             return
         for encoded in self._files.encoded_since(self._files_at(self._deployed), unit.kind, last.name):
-            if encoded.location.file in namesakes:
+            if encoded.location.file in files_with_same_name:
                 yield encoded
 
     def _linked_destinations(self, unit: UnitIdentity, last: Declaration, before: CommitFiles) -> Iterator[Unreadable]:

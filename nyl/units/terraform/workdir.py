@@ -431,8 +431,8 @@ def _prepare_without_terragrunt(workdir: Workdir, how: Preparation) -> Workdir:
     init_found_no_state = not workdir.workspace_exists
     if init_found_no_state:
         _use_scratch_state(workdir)
-    elif _lacks_workspace(workdir):
-        workdir = _without_backend(workdir)
+    elif _is_workspace_missing(workdir):
+        workdir = _set_backend_aside(workdir)
         _use_scratch_state(workdir)
     return workdir
 
@@ -476,10 +476,10 @@ def _run_init(workdir: Workdir, *, exclusive: bool, may_lack_state: bool) -> Wor
     readonly = workdir.unit.spec.get("lockfile") == "readonly"
     with plugin_cache_for_init(workdir.context, workdir.folder, exclusive=exclusive, readonly=readonly) as variables:
         workdir, result = _init_with_cache_fallback(workdir.with_variables(**variables))
-        if may_lack_state and _lacks_state(workdir, result):
+        if may_lack_state and _failed_to_create_own_state(workdir, result):
             show_progress(workdir.context, "Planning with an empty state instead, which needs no write access.")
             # Repeat `init`, because it stopped before it installed the providers.
-            workdir = _without_backend(_in_init_directory(workdir))
+            workdir = _set_backend_aside(_in_init_directory(workdir))
             workdir, result = _init_with_cache_fallback(workdir, "-backend=false")
         if result.exit_code != 0:
             raise _init_failure(workdir, result)
@@ -496,17 +496,17 @@ def _in_init_directory(workdir: Workdir) -> Workdir:
 
 def _init_with_cache_fallback(workdir: Workdir, *arguments: str) -> tuple[Workdir, ToolResult]:
     """Run `init`, and repeat it with an empty plugin cache after a checksum error."""
-    result = _init_any_workspace(workdir, *arguments)
+    result = _init_in_either_workspace(workdir, *arguments)
     if result.exit_code != 0 and any("checksum" in line for line in result.last_lines):
         # The lock file may accept a downloaded archive although it rejects the unpacked copy in the cache.
         private = workdir.place("plugins")
         private.mkdir(exist_ok=True)
         workdir = workdir.with_variables(TF_PLUGIN_CACHE_DIR=str(private))
-        result = _init_any_workspace(workdir, *arguments)
+        result = _init_in_either_workspace(workdir, *arguments)
     return workdir, result
 
 
-def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
+def _init_in_either_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
     """Run `init` in the default workspace, and if that fails, in the unit's workspace.
 
     The unit's workspace may not exist yet, and then `init` would fail or create it, depending on the backend. But the
@@ -522,7 +522,7 @@ def _init_any_workspace(workdir: Workdir, *arguments: str) -> ToolResult:
         return in_declared
     # Both failed. If the default workspace merely has no state and the unit's workspace exists, the second error is
     # the one that explains the failure.
-    if cannot_create_state(in_default) and not _lacks_workspace(workdir):
+    if cannot_create_state(in_default) and not _is_workspace_missing(workdir):
         return in_declared
     return in_default
 
@@ -535,13 +535,13 @@ def _init_failure(workdir: Workdir, result: ToolResult) -> TerraformError:
     failure = workdir.failed("init", result)
     if "backendType" in workdir.unit.spec and "Duplicate" in str(failure) and "backend" in str(failure):
         return TerraformError("spec.backendType is set, but the module has a backend block; remove spec.backendType")
-    if _lacks_state(workdir, result):
+    if _failed_to_create_own_state(workdir, result):
         message = f"the Terraform state does not exist, and could not be created: {failure}"
         return TerraformError(message, detail=failure.without_effect.detail, exit_code=result.exit_code)
     return failure
 
 
-def _lacks_state(workdir: Workdir, result: ToolResult) -> bool:
+def _failed_to_create_own_state(workdir: Workdir, result: ToolResult) -> bool:
     if not cannot_create_state(result):
         return False
     # Terragrunt prints the same error if a dependency has no state.
@@ -552,7 +552,7 @@ def _declares_workspace(workdir: Workdir) -> bool:
     return "workspace" in workdir.unit.spec and workdir.workspace != DEFAULT_WORKSPACE
 
 
-def _lacks_workspace(workdir: Workdir) -> bool:
+def _is_workspace_missing(workdir: Workdir) -> bool:
     if not _declares_workspace(workdir):
         return False
     result = workdir.read("workspace", "list", "-no-color", variables={**PRIVATE, "TF_WORKSPACE": ""})
@@ -561,7 +561,7 @@ def _lacks_workspace(workdir: Workdir) -> bool:
     return workdir.workspace.encode() not in (line.strip(b"* ") for line in result.stdout.splitlines())
 
 
-def _without_backend(workdir: Workdir) -> Workdir:
+def _set_backend_aside(workdir: Workdir) -> Workdir:
     """Set aside the record of the backend, so that no command contacts it."""
     (workdir.data / BACKEND_RECORD).replace(workdir.data / _REAL_BACKEND)
     return replace(workdir, workspace_exists=False)
