@@ -3,7 +3,7 @@
 For example, a pull request's plan comment shows that a volume will be deleted. Its merge approves that deletion, but
 only once: a run that deploys the unit from that commit or a later one *uses up* the comment.
 
-`MergedPlans.approvals` reads the facts from which `engine/rules/comment_approvals.py` decides this:
+`MergedPlans.approvals` reads these facts, from which `approved_destructions` decides what is approved:
 
 1. The branch's recent commits (`_branch_commits`).
 2. Each unit's recent runs, from the transition commits (`_read_runs`).
@@ -114,10 +114,13 @@ class MergedPlans:
         planned: Mapping[str, Destruction],
         branch_commits: Sequence[Commit],
     ) -> dict[str, list[UnitRun]]:
-        """Return each unit's runs, newest first. Reading stops when no older run can have used up another comment."""
+        """Return each unit's runs, newest first, by reading the transition commits from newest to oldest.
+
+        The search for a unit ends when no older run can have used up another comment.
+        """
         runs: dict[str, list[UnitRun]] = {unit: [] for unit in planned}
         units_to_search = set(planned)
-        # A state commit includes the results of all earlier ones. The newest come first, so this set only grows.
+        # A state commit includes the results of all earlier ones, so all commits read so far include the next runs.
         state_commits_read = frozenset[str]()
         for transition in islice(transitions, _MAX_TRANSITIONS):
             state_commits_read |= {transition.commit}
@@ -167,9 +170,9 @@ class MergedPlans:
         for request in _merged_by_commit(self._pull_requests_of(commit), commit, self._repository):
             for shown_plan in self._shown_plans(request):
                 comment = shown_plan.comment_on(unit, request.number)
-                # A pull request is *unattended* if only bots handled it, and then approves no loss of data. Asking
-                # costs API requests, so ask only if the comment shows destructions that its base branch planned too,
-                # or if those that the pull request causes (`own`) can lose data.
+                # If only bots handled the pull request, it is *unattended* and approves no loss of data. Finding that
+                # out costs API requests, so ask only where it can matter: if the comment has `pending` destructions,
+                # which its base branch planned too, or if the pull request's `own` destructions can lose data.
                 shows_base_destructions = bool(comment.pending)
                 if shows_base_destructions or _can_lose_data(comment.own, planned):
                     comment = replace(comment, is_unattended=self._is_unattended(request))
@@ -214,18 +217,20 @@ class MergedPlans:
 
 
 def _can_lose_data(shown: ShownUnit, planned: Destruction) -> bool:
+    """Return whether a comment shows a teardown, or a change such as the deletion of a volume."""
     return planned.without_data_loss(shown) != shown
 
 
 def _needs_earlier_runs(runs: Sequence[UnitRun], commits: Sequence[Commit], read_until: float) -> bool:
-    """Return whether a run before the time `read_until` may have used up a comment that `runs` have not used up."""
-    undeployed = undeployed_commits(commits, runs)
+    """Return whether to search further back. `runs` are those found so far, from now back to the time `read_until`."""
+    undeployed = undeployed_commits(commits, runs)  # the commits whose comments these runs have not used up
     if not undeployed:
         return False
     # A rollback's time may come from a workstation's clock, so `read_until` cannot be compared with the commits' times
     # yet. Keep reading until a successful run without an override is found.
     if all(run.is_override or run.has_failed for run in runs):
         return True
+    # A run that precedes all of these commits cannot have deployed any of them.
     oldest_undeployed = undeployed[-1]
     return oldest_undeployed.time < read_until
 

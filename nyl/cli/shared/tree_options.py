@@ -139,5 +139,5 @@ def text_view(output: str, targets: "Sequence[Target]") -> "View":
         content = str(report.details.get("text", ""))
         return "".join(f"{line}\n" for line in lines(content)) if stdout_is_a_terminal() else content
 
-    print_utf8()
+    print_utf8()  # sets the encoding of piped stdout
     return View(Form(output), targets, as_text=text, is_data=True)

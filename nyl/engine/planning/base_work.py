@@ -1,7 +1,8 @@
 """Separate a pull request's own work from the work that is already pending on its base branch.
 
-Suppose that an earlier merge left the replacement of a disk waiting for approval. The plan of a README fix shows that
-replacement too, but merging the fix must not approve it. Its unit is therefore marked `on_base`.
+A unit has *work* if the plan has an action for it, or renames it. Suppose that an earlier merge left the replacement of
+a disk waiting for approval. The plan of a README fix shows that replacement too, but merging the fix must not approve
+it. The disk's unit is therefore marked `on_base`.
 
 `with_base_work` takes a plan's report, which has a *section* per environment and a *row* per unit. `_Comparison` finds
 the *origin* of each unit's work in two steps:
@@ -101,7 +102,6 @@ def _specs(workspace: Workspace, environment: str, commit: str) -> Mapping[str, 
 
 
 def _has_work(unit: UnitReport) -> bool:
-    """Return whether a plan has an action for a unit, or renames it."""
     return unit.verdict is not Action.NONE or unit.moved_from is not None
 
 
@@ -162,7 +162,14 @@ class _Comparison:
         return origin
 
     def _origin_from_settings(self, environment: str) -> _Origin | None:
-        """Return the origin that the Environment's settings imply, or None to compare each unit. Raises NylError."""
+        """Return the origin that the Environment's settings imply. Raises NylError.
+
+        The result is None if the units must be compared one by one. That is so in three cases:
+
+        * The pull request edits `source`, the setting that selects the commit: a branch, a pin or a promotion.
+        * The environment follows the branch, and so is planned at the pull request's commit.
+        * The environment stays at its commit, but some of its units get new secrets.
+        """
         workspace = self._workspace
         commit = self._planned_commits[environment]
         if commit is None or not SourceRemote(workspace).has_commit(self._base):
@@ -171,19 +178,22 @@ class _Comparison:
         new_settings = workspace.worktree.environments[environment]
         if old_settings is None or old_settings.state != new_settings.state:
             return _Origin.PULL_REQUEST  # It adds the environment, or changes the location of its state.
-        # `source` is the setting that selects the commit to deploy: a branch, a pin or a promotion.
         if old_settings.source != new_settings.source:
             if old_settings.source.promotion_path:
                 trace_error(f"Cannot compare {environment}, because it runs a promoted commit on the base branch.")
                 return _Origin.UNKNOWN
-            return None  # The units are compared with the commit that the old `source` selects.
+            return None
         deploys_pull_request = commit == proposed_commit(workspace)
         if deploys_pull_request or self._units_with_new_secrets(environment):
             return None
         return _Origin.BASE  # Both deploy the same pinned commit, with the same secrets.
 
     def _find_origin(self, address: UnitAddress) -> _Origin:
-        """Compare a unit's declaration and files, then its producers. Its fingerprint is slow, so it comes last."""
+        """Return PULL_REQUEST if the pull request changes the unit, one of its producers, or its fingerprint.
+
+        The fingerprint is a hash of the unit's `fingerprint` command's output, or of its rendered manifests. It can
+        depend on any file and is slow to compute, so it is compared last.
+        """
         environment = str(address.environment)
         if origin := self._cached_environment_origin(environment):
             return origin
@@ -216,7 +226,7 @@ class _Comparison:
                 yield address
 
     def _fingerprint_origin(self, old: PreparedEnvironment, new: PreparedEnvironment, row: UnitReport) -> _Origin:
-        """Compare the output of a unit's `fingerprint` command, or its manifests. Both can depend on any file."""
+        """Return BASE if a unit has no fingerprint, or the same one on both sides."""
         unit = new.units[row.unit]
         if not new.has_fingerprint(row.unit):
             return _Origin.BASE
@@ -239,7 +249,7 @@ class _Comparison:
         return _Sides(self._prepare(environment, base_commit), self._prepare(environment, commit))
 
     def _commit_deployed_by_base(self, environment: str, planned: str) -> str:
-        """Return the old side's commit, in each of the three cases for which `_origin_from_settings` returns None."""
+        """Return the commit that the environment would run without the pull request, to compare `planned` with."""
         workspace = self._workspace
         old_source = workspace.project_at(self._base).environments[environment].source
         if old_source != workspace.worktree.environments[environment].source:

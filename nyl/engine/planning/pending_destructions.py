@@ -64,7 +64,8 @@ def shared_destructions(
     # A `leftover` is an object that a failed apply left behind. The pull request that fixes the failure may destroy it.
     base_losses = {change for change in lost_resources(at_base) if not change.leftover}
     moved_addresses = {change.address for change in proposed if change.action is ResourceAction.MOVE}
-    # If the pull request has a waiting change at the same address, no other resource may match that change by type.
+    # Only the base's changes without an exact match can match by type. If both plans replace `disk.a`, that change
+    # does not also match a moved `disk.b`.
     unmatched_base_types = {_type_and_action(change) for change in base_losses.difference(proposed)}
     types_masked_at_base = {_type_and_action(change) for change in base_losses if MASK in change.address}
 
@@ -133,10 +134,10 @@ def _plan_with_producers(
     for section in planner.sections():
         for row in section.units:
             address = UnitAddress(row.unit, section.environment)
-            # The planner keeps a forecast only for the units that may run.
+            # A *forecast* is a unit's expected result. Only the units that may run have one.
             if forecast := planner.forecasts.get(address):
-                # After the merge, the key shows whether the base has been deployed. Take it from the forecast, because
-                # the row of a unit that waits for a producer has no key.
+                # If the unit later runs with this execution key, the base's work has been deployed and waits no more.
+                # The row of a unit that waits for a producer has no key, so take it from the forecast.
                 plans[address] = replace(row, execution_key=forecast.key)
     return plans
 
@@ -144,7 +145,8 @@ def _plan_with_producers(
 def _invocation_for(invocation: Invocation, environments: Sequence[PreparedEnvironment]) -> Invocation:
     """Return a copy of `invocation` that selects `environments` and checks no policies.
 
-    `environments` must list an environment after those that contain its producers.
+    `environments` must list an environment after those that contain its producers. The copy's `producers` has the
+    environments that each environment references, without those that are not selected.
     """
     producers: dict[str, frozenset[str]] = {}
     for prepared in environments:

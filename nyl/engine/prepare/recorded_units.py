@@ -2,12 +2,14 @@
 
 Suppose that `cache` was deployed from commit A, and commit B deletes it. Its teardown needs the spec and files of A.
 `RecordedUnits.read` takes the spec from the unit's desired document, without rendering templates, and the files from
-the recorded commits. A `Content` has the files of one commit. A unit has one for each "pointer":
+the recorded commits. A `Content` has the files of one commit.
 
-    MAIN         the source commit, which has the project
-    "/source"    the commit of a source field: a part of the spec that names a path, possibly in another repository
+A unit can need several commits, because a *source field* of its spec names a path that may be in another repository.
+Its contents are keyed by that field's JSON *pointer*, and `MAIN` is the key of the source commit:
 
-If a rewritten history no longer has a recorded commit, a "substitute" with the same input files replaces it. A script's
+    {MAIN: <commit A of the project>, "/source": <the commit of the module's repository>}
+
+If a rewritten history no longer has a recorded commit, a *substitute* with the same input files replaces it. A script's
 teardown accepts no substitute for its source commit.
 """
 
@@ -46,16 +48,19 @@ if TYPE_CHECKING:
 
 
 class CurrentDirectory(Struct, frozen=True):
-    """A Terragrunt unit's directory in a present-day commit, whose `exclude` block can forbid the unit's teardown."""
+    """A Terragrunt unit's directory in a present-day commit, such as the one that a reconcile would deploy.
+
+    A teardown runs in the recorded commit, but an `exclude` block that was added to this directory since can forbid it.
+    """
 
     path: str
     """The value of `source.path`."""
     undecided: UnitCheckouts | None
-    """None, unless nyl cannot evaluate the `exclude` block itself. Then, the checkouts in which to ask Terragrunt."""
+    """The checkouts in which Terragrunt evaluates a block that nyl cannot. None if no block forbids the teardown."""
 
 
 class RecordedUnit(Struct, frozen=True):
-    """A recorded unit whose driver and files are available. `removal/teardowns.py` sets the fields with defaults."""
+    """A recorded unit whose driver and files are available. Only a teardown sets the last two fields, after `read`."""
 
     document: DesiredUnit
     unit: CheckedUnit
@@ -136,10 +141,11 @@ class RecordedUnits(Struct, dict=True):
 
     def _read(self, document: DesiredUnit) -> RecordedUnit:
         unit = self._checked(document)
-        # `afterwards` leaves out the inputs that only an execution needs.
+        # Find the input files, which determine what is checked out. `afterwards` omits those only an execution needs.
         inputs = declared_inputs(unit).afterwards
         unit_contents = UnitContents(unit, inputs, self._contents_by_pointer(document, inputs), document.inputs.sources)
         input_files_by_unit = self._input_reader.read([unit_contents])
+        # `provenance` has an entry for each reference that read another unit's receipt.
         has_producers = unit.rendered.depends_on or document.provenance
         if is_terraform(unit.rendered) and has_producers:
             sensitive_names = self._sensitive_output_names(document)
@@ -220,6 +226,7 @@ class RecordedUnits(Struct, dict=True):
         """Yield the commits that the environment may run from, and that have the unit's recorded spec and files."""
         for commit in self._versions.commits_with_spec(document):
             content = self._content(None, commit)
+            # A substitute also replaces the source commit for the fields that read from it, so compare their files too.
             fields = declared_inputs(self._checked(document)).sources
             field_pointers = [field.pointer for field in fields if _is_in_source_commit(document, field)]
             contents = dict.fromkeys((MAIN, *field_pointers), content)
@@ -242,7 +249,7 @@ class RecordedUnits(Struct, dict=True):
     def _has_recorded_files(
         self, document: DesiredUnit, contents: Mapping[str, Content], pointers: Collection[str]
     ) -> bool:
-        """Return whether a unit's globs select its recorded files in the `contents` of these pointers."""
+        """Return whether `contents` has exactly the unit's recorded input files, comparing only those of `pointers`."""
         unit = self._checked(document)
         declared = declared_inputs(unit)
         inputs = replace(declared, files=tuple(files for files in declared.files if files.source in pointers))

@@ -223,7 +223,7 @@ def check_units(
     for problem in (*_check_claims(units, expansions), *check_moved_from(units)):
         report(problem)
     needs = {name: unit.needs for name, unit in checked.items()}
-    # The fix for a cycle through one of these units also mentions Terragrunt's `dependency` blocks.
+    # `derived` has the producers that come from Terragrunt's `dependency` blocks, which a cycle's fix then mentions.
     with_terragrunt_dependencies = {name for name, unit in units.items() if unit.derived}
     collect_cycles(needs, "Units", problems, with_terragrunt_dependencies=with_terragrunt_dependencies)
     return checked

@@ -1,6 +1,7 @@
-"""Require evidence in the source before a recorded unit leaves, and find the deletion policy that it leaves with.
+"""Check that a unit was removed on purpose, and find out whether its resources are destroyed or retained.
 
-Suppose that `db` is recorded, but missing from the source commit. That need not ask for a teardown:
+Suppose that `db` is in nyl's state, but missing from the source commit. It then *leaves* the environment, but its
+author may not want a teardown:
 
 * Its file may no longer parse, or be encrypted. `RemovalEvidence` then raises an error.
 * A commit that the environment skipped may have set `deletionPolicy: Retain`, which keeps the resources.
@@ -8,8 +9,9 @@ Suppose that `db` is recorded, but missing from the source commit. That need not
 * The commit may be a hotfix that branched off before `db` was added. `db` is then *spared*: it becomes a tombstone with
   an unchanged policy, until a commit declares or removes it.
 
-A reconcile or a plan calls `check_removals`, and `nyl teardown --all` calls `check_decommission`. Both work on the
-*ledger*: the stored state with the run's changes on top. A `document` is a unit's desired state in that ledger.
+The file has three parts: `check_removals` for a reconcile or a plan, `RemovalEvidence` for reading one commit and its
+history, and `check_decommission` for `nyl teardown --all`. Both checks work on the *ledger*: the stored state with the
+run's changes on top. A `document` is a unit's desired state in that ledger, and a *declaration* its YAML in a commit.
 
 Besides the source commit, three commits matter:
 
@@ -72,14 +74,14 @@ def check_removals(
 ) -> tuple[Diagnostic, ...]:
     """Give each leaving unit in the ledger the deletion policy of its newest declaration.
 
-    `forks` compares the source commit with the deployed ones. If it is given, this also spares units, and returns the
-    warnings about them. `ledger.rolled_back` receives the units that leave only because of a rollback, and that the
-    checkout still declares. Raises the errors of `deletion_policies`.
+    `forks` determines whether the source commit is a hotfix or a rollback. If it is given, this also spares units, and
+    returns the warnings about them. `ledger.rolled_back` receives the units that leave only because of a rollback, and
+    that the checkout still declares. Raises the errors of `deletion_policies`.
     """
     leaving = _leaving_units(prepared, ledger, forks)
     if not leaving:
         return ()
-    kinds = RecordedKinds(workspace.recorded_driver)
+    kinds = RecordedKinds(workspace.recorded_driver)  # asks the drivers, for example whether a unit has a teardown
     policies = _newest_policies(workspace, prepared, ledger, leaving.values())
     warnings = []
     for name, document in leaving.items():
@@ -88,9 +90,9 @@ def check_removals(
         if forks is not None:
             spared_since_commit = _commit_if_spared(prepared, ledger, forks, kinds, updated)
         if spared_since_commit:
-            updated = mark_retained(updated, spared_since_commit)
-            # Without a teardown, the user has nothing to decide. If the name is declared with another kind, the
-            # tombstone is released immediately. Neither case needs a warning.
+            updated = mark_retained(updated, spared_since_commit)  # makes it a tombstone
+            # Skip the warning if the unit has no teardown, because the user then has nothing to decide. Also skip it if
+            # the source commit declares the name with another kind, because nyl then releases the tombstone at once.
             if kinds.tears_down(document) and name not in prepared.kinds:
                 warnings.append(kept_warning(prepared.name, name, prepared.source.commit, spared_since_commit))
         if updated != ledger.desired_of(name):
@@ -113,7 +115,8 @@ def _leaving_units(prepared: PreparedEnvironment, ledger: Ledger, forks: Forks |
         if spared_since_commit is None:
             leaving[name] = document
         elif forks is not None and forks.removes(document, spared_since_commit):
-            # An earlier run spared the unit, but this commit has removed it, so it leaves like an active one.
+            # An earlier run spared the unit. This commit descends from the one that declared it, or its own branch has
+            # removed it. The unit therefore leaves like an active one.
             leaving[name] = replace(document, lifecycle=LifecycleState.ACTIVE)
     return leaving
 
@@ -134,15 +137,15 @@ def _commit_if_spared(
 ) -> str | None:
     """Return the last deployed commit that declared a leaving unit, or None if the unit is not to be spared.
 
-    A hotfix lacks every unit that was added after its branch point. Deploying it must not tear those down.
+    A hotfix spares every unit that its own branch has not removed, such as one that was added after the branch point.
+    A rollback to an ancestor spares only the units with `forwardOnly`, such as a migration.
     """
     if not _can_be_spared(prepared, ledger, document):
         return None
     declared_at = _last_declaring_commit(ledger, document)
     observed = ledger.observed_of(document.unit.name)
     driver = kinds.driver_of(document.unit)
-    # A rollback to an ancestor spares only a unit with `forwardOnly`, such as a migration. A leaving unit has no
-    # declared spec, so only its recorded one counts.
+    # A leaving unit has no declared spec, so only its recorded one can set `forwardOnly`.
     is_forward_only = forward_only_commit(spec={}, recorded=document, observed=observed, driver=driver) is not None
     if forks.keeps(document, declared_at, is_forward_only=is_forward_only):
         return declared_at
@@ -271,14 +274,14 @@ class RemovalEvidence:
       the only entry.
     * `removals` is `[(A, B)]`.
 
-    A missing declaration is no evidence if nyl merely cannot read it. `_find_unreadable` and the generators below it
-    therefore yield each `Unreadable` file that may hide the unit, and `policy` raises an error for the first:
+    `db` also seems to be deleted if nyl merely cannot read its file. `_find_unreadable` and the generators below it
+    yield each `Unreadable` file that may hide the unit, and `policy` raises an error for the first:
 
+    * A *skipped* file is one that nyl ignored when it loaded the project, for example because it is invalid.
     * An *encoded* file is encrypted, or stored through a Git filter. `CommitFiles.encoded_since` yields those that
       changed enough since a commit to hold the declaration. `filtered_declarations` yields those whose decoded text
       mentions it.
     * A *link* is a symlink or a submodule.
-    * An invalid file may be skipped when nyl reads the project.
 
     Such a file can also hide a *group*: an EnvironmentGroup that selects or enables the unit.
     """
@@ -453,13 +456,14 @@ class RemovalEvidence:
         self, unit: UnitIdentity, last: Declaration, before: CommitFiles, after: CommitFiles
     ) -> Iterator[Unreadable]:
         """Yield the encoded files that may hold a declaration which disappeared between two commits."""
-        # Only a file that appeared or grew with the removal counts. Otherwise each new secret would stop a teardown.
+        # For example, one commit deletes `db.yaml` and adds an encrypted `units.yaml`. The search starts only if such a
+        # file appeared or grew between these commits. Otherwise each new secret would stop a teardown.
         if any(after.encoded_since(before, unit.kind, last.name)):
             # Later commits may have renamed, decoded or deleted those files.
             yield from self._files.encoded_since(before, unit.kind, last.name)
 
         # A file that was deleted in one commit may return, encrypted and under the same name, in a later one.
-        files_with_same_name = self._files.namesakes(last.file)  # the encoded files with that name, in any directory
+        files_with_same_name = self._files.namesakes(last.file)  # encoded files, in any directory
         if not files_with_same_name:
             return
         if self._deployed is None or not self._history.has_commit(self._deployed):
@@ -497,7 +501,7 @@ class RemovalEvidence:
         return before.listing.find(path) != self._files.listing[path]
 
     def _skipped_groups(self) -> Iterator[Unreadable]:
-        """Yield the documents that resemble a group, but that nyl could not read."""
+        """Yield the skipped documents that resemble a group."""
         for skipped in self._files.project.unreadable():
             if _GROUP in skipped.kinds:
                 yield skipped
@@ -542,7 +546,7 @@ class RemovalEvidence:
         code = Code.KIND_UNKNOWN
         relation = "may depend on this document"
         fix = found.fix
-        if found.is_opaque:
+        if found.is_opaque:  # only the file's path is known
             code = Code.DECLARATION_UNREADABLE
             relation = "may be declared or selected here"
             fix += f"; to remove the unit instead, {_DISABLE}"
@@ -598,13 +602,15 @@ def check_decommission(
 ) -> None:
     """Find the units that `nyl teardown --all` must not destroy. Raises the errors of `deletion_policies`.
 
-    The command deploys no commit, so this reads the one that a reconcile would use, or `override`, the value of
-    --source. The branch's tip and the deployed commit can count too, so that an outdated checkout or an unmerged branch
-    cannot remove Retain.
+    The command deploys no commit, so the policies come from the one that a reconcile would use, or from `override`, the
+    value of --source. `_commits_for_teardown_all` may add the branch's tip and the deployed commit, so that an outdated
+    checkout or an unmerged branch cannot remove Retain. A Retain in any of these commits protects the unit.
 
-    The results are stored in the arguments. `kinds.policies` receives each unit's deletion policy, which overrides the
-    recorded one. `ledger.look_alikes` receives the scripts to skip because they have a surviving *twin*: a unit that
-    manages the same resources, and that the command does not tear down.
+    The results are stored in the arguments:
+
+    * `kinds.policies` receives each unit's deletion policy, which overrides the recorded one.
+    * `ledger.look_alikes` receives the scripts to skip, because a unit that is not torn down, their *twin*, manages the
+      same resources.
     """
     documents = [each for each in ledger.recorded.values() if can_change_policy(each) and kinds.tears_down(each)]
     if not documents:
@@ -630,7 +636,7 @@ def check_decommission(
 
 
 def current_commits(workspace: Workspace, environment: Environment, ledger: Ledger) -> list[str]:
-    """Return the commits in which `nyl teardown` reads a unit's Terragrunt files. An exclusion there stops it.
+    """Return the commits in which a Terragrunt `exclude` block stops `nyl teardown`.
 
     The result is normally the commit that a reconcile would use, or its branch's tip.
     """

@@ -387,4 +387,4 @@ def _remove_directory(path: Path | str, parent: int | None = None) -> None:
     os.rmdir(path, dir_fd=parent)
 
 
-offer_released_names(__name__)
+offer_released_names(__name__)  # keeps the names of earlier releases importable

@@ -254,7 +254,7 @@ def _render_spec(document: GroupDocument, templates: Templates) -> GroupSpec | N
         problems.add(problem)
     problems.raise_any()
     if value.get("enabled", True):
-        # Check that the values which `{{ ... }}` inserts arrive unchanged. Errors are raised, and warnings are dropped.
+        # Reject a value that `{{ ... }}` cannot insert unchanged, such as null in a string. Warnings are dropped.
         inserted_value_problems = templates.problems(template)
         report_problems(inserted_value_problems, template.location(1))
     return GroupSpec(value, subject)

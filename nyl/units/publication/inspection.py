@@ -57,7 +57,10 @@ class PodInspector:
         """The query that failed in the latest `explain`. Further queries are skipped, because each can take minutes."""
 
     def explain(self, rollout: Rollout, healthy: Iterable[LiveApplication] = ()) -> Rollout:
-        """Add causes to the findings, and a finding for each of the `healthy` Applications whose containers crash."""
+        """Add causes to the findings, and a finding for each of the `healthy` Applications whose containers crash.
+
+        A higher `State` is more severe, and the most severe findings come first.
+        """
         self._failure = None
         findings = [self._with_causes(finding) for finding in rollout.findings[:_MAX_EXPLAINED]]
         findings.extend(rollout.findings[_MAX_EXPLAINED:])

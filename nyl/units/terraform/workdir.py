@@ -6,10 +6,14 @@
 `open_workdir` deletes the files that it generated on exit. `prepared` leaves them, for `nyl exec`. "The tool" is
 Terraform or OpenTofu, which Terragrunt may wrap.
 
-Planning must not create a workspace, but most backends create one as soon as a command reads it. So if the workspace
-does not exist, an override file replaces the backend with an empty local state, the *scratch state*. Before a command
-writes state, `with_workspace` restores the real backend and creates the workspace. A plan can also use the scratch
-state if the real state is missing and cannot be created, as with read-only credentials.
+In two cases, an override file replaces the backend with an empty local state, the *scratch state*. Despite its name,
+`Workdir.workspace_exists` is False in both:
+
+* The workspace does not exist. Planning must not create it, but most backends would as soon as a command reads it.
+  Before a command writes state, `with_workspace` restores the real backend and creates the workspace.
+* A plan finds that the state does not exist, and cannot create it, as with read-only credentials.
+
+`Workdir` runs the tool's commands. The private functions after it, starting with `_prepare`, initialize the module.
 """
 
 import json
@@ -100,7 +104,7 @@ class Purpose(Enum):
     VALIDATE = "validate"
     """Skips `init`. The caller runs it, without the backend."""
     INSPECT = "inspect"
-    """Any operation other than these three, such as a plan."""
+    """A plan, or any other operation that does not validate, apply or destroy."""
     APPLY = "apply"
     DESTROY = "destroy"
 
@@ -131,7 +135,7 @@ class Workdir(Struct, frozen=True, dict=True):
     var_files: tuple[Path, ...]
     """In increasing order of precedence, with `spec.variables` last."""
     workspace_exists: bool = True
-    """False while commands use the scratch state. Either the workspace is missing, or only its state is."""
+    """False while commands use the scratch state."""
     terragrunt: "TerragruntSession | None" = None
 
     @property
@@ -269,6 +273,7 @@ class Workdir(Struct, frozen=True, dict=True):
             return self._tool_error(command, result)
         result = self.terragrunt.tidy(result)
         error = self.terragrunt.failure(command, result) or self._tool_error(command, result)
+        # nyl first plans without Terragrunt's `mock_outputs`. With this flag, the driver tries again and keeps them.
         error.may_need_mocks = self.terragrunt.mocks.are_removed and command in ("init", "plan")
         return error
 
@@ -399,7 +404,7 @@ def _prepare(
     program: str, unit: ResolvedUnit, context: ExecutionContext, how: Preparation, cleanup: ExitStack
 ) -> Workdir:
     if isinstance(context, UnitContext):
-        context.stops_with_sigint = True
+        context.stops_with_sigint = True  # other signals would kill the providers
     directory = Path(os.path.realpath(context.located(unit.spec["source"]["path"], SOURCE)))
     if not (unit.spec.get("terragrunt") or any(module_files(directory))):
         raise TerraformError("the directory in spec.source.path contains no .tf file", FailureCategory.START)
@@ -444,7 +449,7 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     session = TerragruntSession(workdir.unit, workdir.context, workdir.binary, workdir.folder)
     if how.purpose is Purpose.VALIDATE:
         return replace(workdir, terragrunt=session)
-    # Some teardowns, such as a preview's, ignore the `exclude` blocks of the deployed commit.
+    # A teardown ignores the deployed commit's `exclude` blocks in a preview, or if nyl has checked the newer ones.
     obeys_exclusions = not isinstance(workdir.context, UnitContext) or workdir.context.obeys_exclusions
     if obeys_exclusions and how.purpose is not Purpose.INSPECT:
         session.check_not_excluded(how.purpose.value)
@@ -455,13 +460,13 @@ def _prepare_with_terragrunt(workdir: Workdir, how: Preparation, cleanup: ExitSt
     # Do not assume an empty state if a hook runs after `init`: it may select another workspace, whose state exists.
     may_lack_state = how.may_lack_state and not session.may_have_hook_after_init
     workdir = replace(workdir, terragrunt=session)
-    backend_type = session.config.backend[0]
+    backend_type = session.config.backend[0]  # for `pg`, see `_prepare_without_terragrunt`
     workdir = _run_init(workdir, exclusive=backend_type == "pg", may_lack_state=may_lack_state)
     if how.before_init is not None:
         how.before_init(workdir)
     if workdir.workspace_exists:
         session.check_backend(workdir.data / BACKEND_RECORD, workdir.workspace)
-    else:
+    else:  # `init` found no state, and could not create one
         _use_scratch_state(workdir)
     _warn_unpinned(workdir, locked_before_init)
     return workdir
@@ -553,6 +558,7 @@ def _declares_workspace(workdir: Workdir) -> bool:
 
 
 def _is_workspace_missing(workdir: Workdir) -> bool:
+    """Return whether `spec.workspace` names a workspace that the backend does not list."""
     if not _declares_workspace(workdir):
         return False
     result = workdir.read("workspace", "list", "-no-color", variables={**PRIVATE, "TF_WORKSPACE": ""})
@@ -568,6 +574,7 @@ def _set_backend_aside(workdir: Workdir) -> Workdir:
 
 
 def _use_scratch_state(workdir: Workdir) -> None:
+    """Run `init` again with a local backend in the temporary directory. The real backend must have been set aside."""
     write_backend_block(workdir.folder / _SCRATCH_FILE, "local")
     scratch = workdir.place("workspaces")
     (scratch / workdir.workspace).mkdir(parents=True, exist_ok=True)
