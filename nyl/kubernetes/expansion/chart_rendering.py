@@ -139,8 +139,8 @@ class ChartRenderer:
         try:
             return self._render_probing(replace(call, content=guarded), undeclared)
         except NylError as error:
-            has_guards = guarded is not call.content
-            if has_guards and error.diagnostic.code is Code.CHART_FAILED:
+            has_replaced_calls = guarded is not call.content
+            if has_replaced_calls and error.diagnostic.code is Code.CHART_FAILED:
                 return None  # If the failure was not a guard's, rendering the original chart reports it.
             raise
 
