@@ -67,7 +67,7 @@ class UnitContext:
     image's build context, can name another commit and get a checkout of its own. `checkouts`, `roots`, `commits` and
     `listings` describe each such *source field*. Their key is the field's JSON Pointer, or '' for the source commit.
 
-    The order of the fields is part of the public API, so they are not grouped below. By purpose, they are:
+    The order of the fields is part of the public API, so they are not grouped below. The main groups are:
 
     * Directories: `checkout`, `temporary`, `shared` and `durable`.
     * Running tools: `variables`, `sink`, `deadline`, `grace` and `cancellation`.
@@ -85,7 +85,7 @@ class UnitContext:
     variables: Mapping[str, str]
     """The environment variables of the unit's tools."""
     checkouts: Mapping[str, Path] = field(default_factory=dict)
-    """The directory that each source field's path is relative to."""
+    """For each source field: the directory that its path is relative to."""
     masker: Masker = field(default_factory=Masker)
     """Holds the values to hide in the tools' output."""
     sink: Sink = _discard_output
@@ -107,7 +107,7 @@ class UnitContext:
     shared: Path | None = None
     """The directory for `cache`. If None, the cache is deleted with `temporary`."""
     source: "SourceProject | None" = None
-    """The whole project at the source commit, from which a driver can render manifests. It is not a source field."""
+    """The whole project at the source commit, from which a driver can render manifests."""
     execution_key: str = ""
     """During an execution and its plan: the key, as `sha256:` and 64 hex digits."""
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -117,7 +117,7 @@ class UnitContext:
     restore: Callable[[], object] = _do_nothing
     """Resets the checkouts for `start_over`. The default suits checkouts that cannot change."""
     roots: Mapping[str, Path] = field(default_factory=dict)
-    """The repository root in each source field's checkout."""
+    """For each source field: the repository root in its checkout."""
     withheld: frozenset[str] = frozenset()
     """The names of the variables that nyl has but does not pass on, except those that the unit's spec unsets."""
     check_claims: Callable[[Mapping[str, str]], Failed | None] | None = None
@@ -125,7 +125,7 @@ class UnitContext:
     capture_filter: Callable[[bytes], bytes] | None = None
     """Receives each chunk of captured stdout, and returns the part to store. Set by `filtering_capture`."""
     check_plan: Callable[[Planned, Callable[[], str] | None], Failed | AwaitingApproval | None] | None = None
-    """Checks a plan against approvals and policies. `confirm` calls it with the plan and its own `text` argument."""
+    """Checks a plan against approvals and policies. Its arguments are the plan, and `confirm`'s `text`."""
     runner_values: RunnerValues | None = None
     """Masks the runner's `TF_VAR_*` values in a plan's resource addresses."""
     is_setting_up: bool = False
@@ -142,7 +142,7 @@ class UnitContext:
     runner_variables: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The runner's environment, for locating a tool. Tools receive only `variables`."""
     before_effects: Callable[[], Failed | None] | None = None
-    """Called last by `confirm`, for example to fail a unit whose plan read a file that could not be decrypted."""
+    """The last check in `confirm`. For example, it fails a unit whose plan read a file that could not be decrypted."""
     claims_are_empty: bool = False
     """With `wants_only_claims`, the driver sets this before `claim` if its Terraform state has no resources."""
     durable: Path | None = None
@@ -154,8 +154,8 @@ class UnitContext:
     obeys_exclusions: bool = True
     """Whether a Terragrunt `exclude` block in the checkout stops the unit.
 
-    This is False only in a teardown, which checks out the commit that was last deployed. That commit's block does not
-    count if the engine has already checked the block in the current commit, or if the unit belongs to a preview.
+    A teardown checks out the commit that was last deployed. If the current commit still has the unit's directory, the
+    engine checks the block there instead, and sets this to False. It is also False in a preview's teardown.
     """
     other_preview_spec: Callable[[], Mapping[str, Any] | None] = _do_nothing
     """During an execution: renders the unit's spec as if its preview had another name.
@@ -291,8 +291,8 @@ class UnitContext:
     def located(self, path: str, source: str = "") -> Path:
         """Return where a path from the spec is on disk. A path with a leading slash starts at the repository root.
 
-        The argument `source` is the JSON Pointer of the source field that has the path, and is unrelated to
-        `self.source`. By default, the path is in `checkout`. Without an entry in `roots`, a leading slash is ignored.
+        `source` selects the checkout of a source field, as in `located("app", "/context")`. The default is `checkout`.
+        If `roots` has no entry for it, a leading slash is ignored.
         """
         directory = self.checkouts[source] if source else self.checkout
         if path.startswith("/"):
@@ -411,8 +411,8 @@ def _only_secrets(masker: Masker) -> Masker:
 def filtering_capture(context: ExecutionContext, keep: Callable[[bytes], bytes]) -> Iterator[None]:
     """Limit the memory that `run(capture_stdout=True)` uses during the block.
 
-    The argument `keep`, which is unrelated to the function `keep`, gets each unmasked chunk of stdout and returns the
-    part to store. Other implementations of `ExecutionContext` capture all output.
+    The callback `keep` gets each unmasked chunk of stdout, and returns the part to store. Other implementations of
+    `ExecutionContext` capture all output.
     """
     if not isinstance(context, UnitContext):
         yield

@@ -1,7 +1,8 @@
 """`nyl reconcile`: execute the missing or outdated units of each selected environment and record the results.
 
 `reconcile` first checks the unit names in its options for all environments, so that a typo changes nothing.
-`_Reconciler` then runs the environments in order, and `reconcile_run.py` reconciles each one.
+`_Reconciler` then creates a `ReconcileRun` for each environment in turn, and calls its `report`, which performs the
+run. A unit that fails blocks its consumers in the later environments.
 
 With several environments, two shortcuts save round trips. Suppose that `network`, `dev` and `prod` are selected:
 
@@ -61,8 +62,8 @@ def reconcile(
     `lookup` finds out who approved the run. Each run calls `on_lease` once it has its lease.
     """
     identity = commit_identity(workspace, request.author)
-    # Each run checks its source commit twice: when it is prepared, and again after it has fetched the state. This flag
-    # tells the first check so. In a shallow clone, it then guesses the default branch instead of asking the remote.
+    # Each run checks its source commit when it is prepared, and again after it has fetched the state. Knowing that a
+    # second check follows, the first can guess a shallow clone's default branch instead of asking the remote.
     workspace.watched_refs.confirms_sources = True
     invocation = open_invocation(workspace, request.selection, request.source, identity, request.concurrency)
     options = _environment_options(invocation, request, identity, lookup)
@@ -83,8 +84,8 @@ def _environment_options(
     plans_to_apply = {}
     if request.plan:
         plans_to_apply = read_plan_file(request.plan, project_digest(workspace), order)
-    # --shown passes earlier plans, such as that of a pull request. The run destroys only what those plans list, which
-    # is in `shown.consents`. `shown.unattended` has the environments whose plan no person saw.
+    # --shown passes earlier plans, such as that of a pull request. The run destroys only what they list in `consents`.
+    # The GitHub Action also uses this file to mark an environment as `unattended`, if no person saw its --plan.
     shown_plans = None
     if request.shown:
         shown_plans = read_shown_files(request.shown)
@@ -190,7 +191,7 @@ class _Reconciler:
         except NylError as error:
             self._block_all_consumers(name, error)
             return EnvironmentReport.failed(name, error)
-        if run.ended_early is not None:  # the error that ended the run, such as a cancellation
+        if run.ended_early is not None:  # the error that prevented the transition commit
             self._block_all_consumers(name, run.ended_early)
             return report
         self._completed[name] = report
@@ -198,7 +199,7 @@ class _Reconciler:
         return report
 
     def _run_once(self, name: str, request: ReconcileRequest) -> tuple[reconcile_run.ReconcileRun, EnvironmentReport]:
-        """Run an environment once. If `_next_run` is set, the previous run has prepared it for this environment."""
+        """Perform the run in `_next_run`, or else a new one. Return the finished run and its report."""
         prepared_run = self._next_run
         self._next_run = None
         if self._invocation.workspace.cancelled():
@@ -207,13 +208,12 @@ class _Reconciler:
             raise prepared_run
         run = prepared_run or self._prepare(name, request)
         self._running = run
-        # `idle_report` resolves the units, and a real run then resolves them again. For a single environment, that
-        # would slow down every change, and save two round trips at most.
+        # A single environment skips `idle_report`. It would save two round trips at most, and would slow down every
+        # run that has work, whose units would be resolved twice.
         if len(self._invocation.order) == 1:
             return run, run.report()
         if run.idle_report is not None:
             return run, run.idle_report
-        # `report` performs the run.
         return run, run.report(self._states_to_fetch_along(name))
 
     def _prepare(self, name: str, request: ReconcileRequest) -> reconcile_run.ReconcileRun:
@@ -236,8 +236,8 @@ class _Reconciler:
     def _block_all_consumers(self, name: str, error: NylError) -> None:
         """Block the consumers of a failed environment."""
         self._outcomes[name] = UpstreamOutcome.failed(name, error)
-        # The next run's `idle_report` was computed before this failure, and could show a blocked consumer as current.
-        # Discard that run, so that it is prepared again.
+        # The next run may have been prepared and found idle before this failure, and could then report a blocked
+        # consumer as current. Discard that run, so that it is prepared again.
         if isinstance(self._next_run, reconcile_run.ReconcileRun) and self._next_run.idle_report:
             self._next_run = None
 

@@ -71,7 +71,8 @@ class Executor(Protocol):
     ) -> Outcome:
         """Execute a unit. Never raises.
 
-        `receipt` describes its previous execution. `approved_digest` is the `Permission` that limits its plan.
+        `receipt` has the results of its previous execution. Despite its name, `approved_digest` is not a digest, but
+        everything that the unit's plan is permitted to do.
         """
 
 
@@ -91,7 +92,7 @@ class Executions(Struct, frozen=True):
     claims: ClaimGuard | None = None
     """Checks and reserves each unit's claims, and keeps its answer in a `Request`."""
     probe: Callable[[DesiredUnit, ObservedUnit | None], Claims | Failed] | None = None
-    """Reads the claims of a preview's unit before its start is recorded."""
+    """For a preview: reads a unit's Terraform state before it starts, so that it cannot adopt existing resources."""
     is_preview: bool = False
     _replaced_documents: dict[str, DesiredUnit | None] = {}
     """The documents that the start records replaced."""
@@ -124,7 +125,7 @@ class Executions(Struct, frozen=True):
         """Yield the selected units without a current receipt, including those that still wait for a producer."""
         for name, resolution in self.resolver.resolutions.items():
             is_selected = not self.only or name in self.only
-            if is_selected and not resolution.decision.readable:  # consumers can read only a current receipt
+            if is_selected and not resolution.decision.readable:  # `readable` means that its receipt is current
                 yield self.units[name]
 
     def advance(self, name: str) -> Unblocked:
@@ -199,7 +200,7 @@ class Executions(Struct, frozen=True):
     ) -> tuple[DesiredUnit, Failed | None]:
         """Return the start record with the claims that it reserves, and the failure if the probe could not read them.
 
-        If the claims are refused, `claims` keeps the error in its request. The executor then fails the unit.
+        A refusal is not returned. It stays in `self.claims.requests`, and the executor then fails the unit.
         """
         probed = None
         if self.probe:
@@ -333,7 +334,7 @@ class Inspections(Struct):
         return True
 
     def begin(self, name: str) -> Started:
-        """Start from the recorded document, so that a crash leaves the same execution uncertain."""
+        """Return the inspection. Its start record is the unchanged document, so a crash leaves the unit uncertain."""
         recorded = self._loaded[name]
         decision = self.resolver.resolutions[name].decision
         environment = self.facts.environment
@@ -371,9 +372,10 @@ class Inspections(Struct):
 
 
 def discard_inconclusive(outcome: RunOutcome, resolver: Resolver) -> None:
-    """Forget each inspection that did not make its unit current, so that the unit can run or be reported by its status.
+    """Remove each inspected unit from `outcome.ended`, unless the inspection has made it current.
 
-    That includes an inspection with a definite result, such as that the execution had no effect.
+    If the execution had no effect, for example, the unit can then start in this run. If the result is unknown, the
+    report shows the unit's status instead of the inspection.
     """
     for name, ended in list(outcome.ended.items()):
         if not ended.started.decision.inspecting:

@@ -119,7 +119,7 @@ def _deploy(
         # `revive` withdraws the unfinished teardowns that would obstruct the deployment.
         write_record(transaction, session, "preview-up", renewed, (commit,), partial(revive, declared=declared))
 
-    request = replace(request, deletions=replace(request.deletions, teardown=True))
+    request = replace(request, deletions=replace(request.deletions, teardown=True))  # as with --allow-teardown
     # 1. Tear down the Commands that give up a claim.
     claim_section = _tear_down_for_lost_claims(states, request, lookup, record, units, existing) if existing else None
     if claim_section is not None and _failed_before_run(claim_section):
@@ -243,7 +243,7 @@ def _tear_down_renamed(
 def _forgotten_teardown_warnings(
     before: StateSnapshot, units: Mapping[str, RenderedUnit], section: EnvironmentReport
 ) -> Iterator[Diagnostic]:
-    """Warn about each Command that was deployed with another teardown than `before`, whose old one will never run."""
+    """Warn about each Command whose teardown this deployment has replaced. The one in `before` will never run."""
     for row in section.units:
         if row.kind != SCRIPT_KIND or row.verdict not in (Result.EXECUTED, Result.RECOVERED):
             continue

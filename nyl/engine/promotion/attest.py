@@ -84,6 +84,9 @@ def attest(
 
     Raises NYL-UNIT-UNKNOWN, NYL-ATTESTATION-UNDECLARED, NYL-ATTESTATION-STALE and the errors of `operate_on`, which
     takes the lease and commits a change.
+
+    Only a `fail` for a named commit can be announced instead of stored. This function announces it if the lease is
+    busy. `change_under_lease` does so if it cannot be stored, for example because another commit is deployed.
     """
     environment = operation.environment
     identity = commit_identity(workspace, operation.author)
@@ -98,7 +101,7 @@ def attest(
 
     if not request.rejects_commit:
         return record_under_lease(wait=True)
-    # A `fail` for a named commit can be announced without the lease, so first try to store it without waiting.
+    # Do not wait for the lease, because an announcement needs none.
     try:
         return record_under_lease(wait=False)
     except LeaseUnavailable as error:
@@ -112,7 +115,7 @@ def attest(
     store.check_project(snapshot)
     announcement = recorder.announcement(snapshot, actor)
     pushed = Landed(desired=None, observed=None)
-    if not announcement.transition.empty:
+    if not announcement.transition.empty:  # It is empty if the failure is already recorded.
         pushed = announce(store.access, identity, transition_of(workspace, operation, announcement, actor), snapshot)
     # An announcement does not stop the units that require the attestation. With --wait-lease, also try to store it.
     if operation.wait_lease:
@@ -163,13 +166,14 @@ class _Recorder:
         new_result = {request.name: self._attestation(actor)}
         merged = merge_results(stored, subject, new_result)
         is_already_stored = merged is None
-        # After pass, announced fail and pass, the document still has the first pass. Replace it to supersede the fail.
+        # Suppose that `qa` passed, a failure was announced, and `qa` now passes again. The announcement changed no
+        # file, so the first `pass` is still stored. Write the new one anyway, so that it is newer than the failure.
         if is_already_stored and stored is not None and self._has_failed_since_pass(snapshot):
             merged = replace(stored, results={**stored.results, **new_result})
         return self._describe(DraftTransition(attestations={scope: merged} if merged else {}), extra_fields={})
 
     def announcement(self, snapshot: StateSnapshot, actor: Actor) -> StateChange:
-        """Record a `fail` in a commit message. `SettledStates.announced_failure` reads it."""
+        """Return the change that puts a `fail` in a commit message, for `SettledStates.announced_failure` to read."""
         states = SettledStates(self.store, snapshot)
         commit = _tested_commit(self.workspace, states, self.request.expect_revision or "")
         self._check_declared(snapshot, commit)
@@ -197,7 +201,7 @@ class _Recorder:
         return not is_in_checkpoint
 
     def _describe(self, transition: DraftTransition, extra_fields: Mapping[str, str]) -> StateChange:
-        """Add the commit message's summary and the report's details. `count` ends the commit's subject."""
+        """Add the commit message and the report's details. `count` is the phrase in parentheses in the subject."""
         request = self.request
         scope = self.scope
         described = {**({"unit": scope} if scope else {}), "name": request.name, "result": request.result.value}

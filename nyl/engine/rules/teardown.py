@@ -1,13 +1,13 @@
 """Decide whether teardowns may start and in which order, and record `nyl teardown` requests in desired documents.
 
-Suppose that `app` uses `db`, and a commit removes both. Each is now "leaving", and gets a `Deletion`, which ends in a
-teardown, in a tombstone, or with the unit `released`. `db` waits for its consumer, or "dependent", `app`.
+Suppose that `app` uses `db`, and a commit removes both. Each is now "leaving", and its desired state, or "document",
+gets a `Deletion`. That ends with a `LeavingEffect`: the unit is torn down, retained as a tombstone, or released. `db`
+waits until its consumer `app` is gone. If `app` stayed instead, it would be a "dependent", and block the teardown.
 
-* `decide_teardown` returns the `TeardownStatus` of one leaving unit. `block_for_dependents` then adds the consumers
-  that stay.
+* `decide_teardown` returns the `TeardownStatus` of one leaving unit. `block_for_dependents` then checks for dependents.
 * `teardown_order` and `LeavingGraph` put consumers before their producers.
-* `with_teardown_request` records `nyl teardown` in a unit's "document", its desired state. `rejected_teardowns` finds
-  the requests that must not be recorded.
+* `with_teardown_request` records `nyl teardown` in a document. `rejected_teardowns` finds the requests that must not be
+  recorded.
 * `protecting_units` and `needed_producers` keep `nyl teardown --all` from destroying what a retained unit uses.
 
 See docs/operations/teardown.md.
@@ -66,7 +66,7 @@ class TeardownStatus(Enum):
     UNPERMITTED = "unpermitted"
     """It waits for --allow-teardown."""
     UNREQUESTED = "unrequested"
-    """It needs `nyl teardown --unit`: it is a Command that never succeeded, or another unit may use its resources."""
+    """It needs `nyl teardown --unit`: it is a Command that never succeeded, or may share another unit's resources."""
     HAS_PRODUCERS = "has-producers"
     """It keeps its resources, and stays in the state so that the units that it uses are not torn down."""
     BEHIND = "behind"
@@ -154,11 +154,11 @@ class TeardownFacts(Struct, frozen=True):
     replanned: str | None = None
     """The planned teardown's digest, if it differs from the approved one."""
     review: ReviewDecision = ReviewDecision()
-    """Whether --plan, --shown or a newer commit stops or limits the deletion."""
+    """The result of comparing the deletion with --plan, --shown and newer commits: a `stop`, or a `limit`."""
     declared: bool = False
     """Whether the ownership set has a unit of the same name and kind."""
     unproven: bool = False
-    """Whether it is a script without a recorded spec that succeeded."""
+    """Whether it is a Command for which no spec is known to have succeeded."""
     protects: tuple[str, ...] = ()
     """For `nyl teardown --all`: its producers, which are not torn down because this unit keeps its resources."""
     needed_by: tuple[str, ...] = ()
@@ -197,9 +197,9 @@ _WAITS_FOR_CONSUMERS = (TeardownStatus.BEHIND, TeardownStatus.WAITING)
 
 
 class TeardownIntent(Struct, frozen=True):
-    """The options of `nyl teardown`, unlike a `DeletionIntent`, which records whether a unit keeps its resources.
+    """The options of one `nyl teardown`. `everything` is --all, a "decommission", and `hold` is --hold.
 
-    `everything` is --all, a "decommission". `hold` holds the units afterwards.
+    This class is unrelated to `DeletionIntent`, which records in a document whether the unit keeps its resources.
     """
 
     requested: TeardownRequested
@@ -228,7 +228,7 @@ def decide_teardown(
     if obstacle:
         return obstacle
 
-    # Determine which options the teardown needs. Each decision below reports them.
+    # A decision reports only the first obstacle, but its `grant` has both the approval and --allow-teardown if needed.
     document = facts.document
     subject = _approval_subject(facts)
     approval_wait = missing_approval(subject, approval, _approval_requirement(facts)) if needs_approvals else None
@@ -350,8 +350,8 @@ def rejected_teardowns(decisions: Mapping[str, TeardownDecision], denied: Iterab
 
     Their requests must not be recorded, or a rejected teardown would start automatically once it is unblocked.
 
-    An UNREQUESTED unit blocks others, but is not returned. It has no request to drop, and stays marked as leaving so
-    that nyl can forget it.
+    The units that wait for an UNREQUESTED unit are returned, but not that unit itself. It has no request to drop, and
+    stays marked as leaving so that nyl can forget it.
     """
     unrequested = {name for name, decision in decisions.items() if decision.status is TeardownStatus.UNREQUESTED}
     blocked = {name for name, decision in decisions.items() if decision.status in _REJECTED}
@@ -397,7 +397,7 @@ def _unapproved(stop: Stop) -> TeardownDecision:
 
 
 def _needs_request(facts: TeardownFacts) -> TeardownDecision | None:
-    """Wait for `nyl teardown --unit` if the teardown may delete resources that are not the unit's own."""
+    """Return UNREQUESTED if the teardown may delete resources that are not the unit's own."""
     if successor := successor_of(facts.document):  # such as the same unit under a new name
         reason = f"{successor} appears to manage the same resources"
         return TeardownDecision(TeardownStatus.UNREQUESTED, reason, cause=Cause.SHARED_RESOURCES)
@@ -439,7 +439,7 @@ def _wait_for_started_teardown(facts: TeardownFacts) -> TeardownDecision | None:
 
 
 def _needs_recovery(facts: TeardownFacts) -> TeardownDecision | None:
-    """Wait for an operator after an uncertain execution or an unsuccessful teardown that is not safe to repeat."""
+    """Return FAILED or UNCERTAIN if an operator must first look at the unit's last execution or teardown."""
     condition = facts.observed.condition if facts.observed else None
     if condition is None:
         return None
@@ -476,7 +476,7 @@ def _ready(facts: TeardownFacts, approval: Consent | None) -> TeardownDecision:
 
 
 def _waiting_reason(facts: TeardownFacts) -> str:
-    """Explain why a READY teardown is waiting to run: it is retried, continues, or starts."""
+    """Return the `reason` of a READY teardown, which says whether it is retried, continues, or starts."""
     observed = facts.observed
     deletion = facts.document.deletion
     condition = observed.condition if observed else None

@@ -72,7 +72,7 @@ def deploys_promoted_rollback(records: Collection[PromotionRecord], source_path:
     and earlier runs have used those up to `applied`. `source_path` is the path that supplies the source commit.
 
     A rollback on `source_path` always counts. The other paths supply only values, but older values can remove a volume
-    too. A rollback there ends once a run has used it, and a later ordinary promotion has followed on another path.
+    too. A rollback there with sequence 5 counts until a run has used it, and an ordinary promotion, such as 6, follows.
     """
     last_ordinary = max((each.sequence for each in records if not each.rollback), default=0)
     for rollback in (each for each in records if each.rollback):

@@ -37,10 +37,10 @@ class WatchedRefs(Struct):
     fetched: dict[str, str | None] = {}
     """The latest tip of each fetched ref, or None if the remote does not have the ref."""
     fetched_with: dict[str, frozenset[str]] = {}
-    """For each ref, the commits that its tip is as recent as: those of the same fetch, and the earlier `states`.
+    """Ref -> the commits that arrived in the ref's last fetch, and the `states` that were read before that fetch.
 
-    Suppose that `main` is fetched first, and nyl's state later. The state may record a deployed commit that is newer
-    than the fetched tip. The state's commit is then not in the set of `main`, so the caller fetches `main` again.
+    If `main` was fetched before nyl's state, the state may record a deployed commit that the tip lacks. The caller
+    notices that the state's commit is missing from the set of `main`, and fetches `main` again.
     """
     listings: dict[tuple[str, ...], dict[str, str]] = {}
     """The results of `WatchingRemote.list_once`, by patterns."""
@@ -76,20 +76,21 @@ def search_refs(
     `fetched` has the tips of refs that the caller has already fetched, by name. `list_refs` queries the remote for the
     refs that match patterns. The result has the answer and the candidate refs. Raises NYL-REMOTE-UNAVAILABLE.
     """
-    # The globs are not needed if the local history of a fetched ref has the commit.
+    # 1. Search only the fetched refs if there are no globs, or if their local history already has the commit.
     if not globs or is_ancestor(remote.repository, commit, fetched.values()):
         return Reachability(bool(search_history(remote, commit, fetched.values(), list(fetched))), fetched)
-    # Fetches support only one `*`, so request everything with a glob's prefix, and filter the result.
+    # 2. List the refs that match. Git supports only one `*`, so request each glob's prefix, and filter the result.
     prefixes = [glob.partition("*")[0] + "*" for glob in globs]
     listing = list_refs("HEAD", *prefixes)
     matched = _matching_globs(listing, globs)
     candidates = {**matched, **fetched}
-    # Before fetching any matched ref, try their tips, more history of the fetched refs, and tips that the clone has.
+    # 3. Try the matched tips, more history of the fetched refs, and the history of matched tips that the clone has.
     if commit in matched.values() or search_history(remote, commit, fetched.values(), list(fetched)):
         return Reachability(True, candidates)
     local_tips = set(stored_parents(remote.repository, set(matched.values())))  # Its keys are the existing commits.
     if is_ancestor(remote.repository, commit, local_tips):
         return Reachability(True, candidates)
+    # 4. Fetch and search the matched refs, one group at a time.
     for tips in _likeliest_first(matched, default_tip=listing.get("HEAD")):
         is_reachable = _search_tips(remote, commit, tips, local_tips)
         if is_reachable is None:
@@ -121,9 +122,9 @@ class WatchingRemote(Remote):
         return self.fetch_tips((), patterns)
 
     def fetch_tips(self, tips: Sequence[str], complete: Sequence[str] = ()) -> dict[str, str]:
-        """Fetch the `tips` patterns without history, and the `complete` patterns, such as state refs, with it.
+        """Fetch two lists of patterns at once: `tips`, such as `main`, and `complete`, such as the state refs.
 
-        The watched refs are fetched too, and recorded in `WatchedRefs`. They are returned only if a pattern matches.
+        Only `complete` needs history. The watched refs are fetched and recorded too, but returned only if they match.
         """
         watched = self._watched
         added_refs = self._refs_to_add(tips, complete)
@@ -134,8 +135,8 @@ class WatchingRemote(Remote):
             refs = self._fetch_tips((*tips, *added_refs), complete, watched.depth)
             watched.depth = 1
         else:
-            # Refs that were fetched before need no `--depth`. It would also cut the history of the state refs, which
-            # takes a second round trip to repair.
+            # All added refs were fetched before, so only their new commits arrive. Pass them as `complete` to avoid
+            # `--depth`, which would also cut the history of the state refs and take a second round trip to repair.
             refs = super().fetch_tips(tips=(), complete=requested)
 
         moved_tips = {ref: refs[ref] for ref in watched.wanted & refs.keys() if refs[ref] != watched.fetched.get(ref)}

@@ -130,7 +130,7 @@ class ClusterRoute(Struct, frozen=True):
         other_name = _registered_name(other.cluster.destination)
         if name is None or other_name is None:
             return False
-        # An Argo CD that manages other Clusters distinguishes them by name, even if they share a context.
+        # If Argo CD deploys to other Clusters than its own, `eu` and `us` are different, even if they share a context.
         manages_other_clusters = self.cluster != self.argocd_cluster or other.cluster != other.argocd_cluster
         return name == other_name or manages_other_clusters
 

@@ -7,6 +7,9 @@ that `staging` is about to publish the Deployment `shop/web`. The result depends
 * `prod` has published it and still declares it. This is an error, or a warning if `staging` has published it before.
 * `prod` has published it but no longer declares it. The object is moving, and nyl warns if Argo CD may delete it.
 
+`neighbour.files` is what `prod` has published, and `neighbour.declared` is what it would publish from the current
+source.
+
 Targets may share a Namespace, but one must not delete it while another has objects in it.
 
 The entry points are `checked_update` before a publication, `teardown_errors` before a teardown, `declared_conflicts`
@@ -67,7 +70,7 @@ class CheckedUpdate(Struct, frozen=True):
     """A planned update, and all warnings about it."""
 
     update: TreeUpdate
-    """Its `losses` include the conflicts with neighbours, so `update.check()` raises those too."""
+    """The errors about neighbours are stored in `update.losses`, so that `update.check()` raises them."""
     warnings: Sequence[Diagnostic]
 
 
@@ -92,6 +95,7 @@ def checked_update(
     conflicts = list(comparison.diagnostics())
     deployed_objects = comparison.old.objects.keys()
 
+    # Two checks depend on the neighbours' use of namespaces: the removal of a Namespace, and the target's own warnings.
     namespace_problems = _check_with_namespace_users(
         partial(_namespace_removal_errors, old, new), neighbours, deployed_objects
     )
@@ -342,10 +346,10 @@ def _check_with_namespace_users(
     neighbours: Sequence[Neighbour],
     ignored: Collection[ObjectKey] = (),
 ) -> list[Diagnostic]:
-    """Return the diagnostics of a check that needs to know who else uses a namespace.
+    """Call `check(users)`, and return its diagnostics with any assumption that they depend on.
 
-    `check` receives a function that returns, for example, `["argocd/web of DeploymentTarget prod"]` for `shop`. The
-    `ignored` objects, which this target deploys too, do not count as a neighbour's use of the namespace.
+    `users("shop")` lists the neighbours' Applications in that namespace, as `["argocd/web of DeploymentTarget prod"]`.
+    The `ignored` objects, which this target deploys too, do not count as a neighbour's use of the namespace.
     """
     diagnostics = check(partial(_namespace_users, neighbours, ignored))
     assumption = next((each.cluster_assumption for each in neighbours if each.cluster_assumption), None)
@@ -377,8 +381,8 @@ def _keeps_application(neighbour: Neighbour, application: TreeApplication) -> bo
     if neighbour.is_ahead:  # It was published from this source commit or a later one, so no removal is pending.
         return True
     if neighbour.declared.plan is None:
-        # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`,
-        # which turns `cascades` off. Any other Application is assumed to stay.
+        # Its declarations cannot be read, so guess. Before a move, users set `applicationDeletionPolicy: Orphan`, which
+        # turns `cascades` off. Assume that such an Application is moving, and that any other stays.
         return application.cascades or application.is_catalog
     return str(application) in neighbour.declared.application_names
 
@@ -393,8 +397,9 @@ def _keeps_object(neighbour: Neighbour, key: ObjectKey) -> bool:
     is_rendered = neighbour.declared.plan is not None and _unrendered_application(neighbour, application) is None
     if is_rendered:  # The declarations are known, and no longer have the object.
         return False
-    # The Release cannot be rendered, so guess. Before a move, users protect an object, for example with `Prune=false`.
-    # An object that Argo CD would delete (`is_lost`) is therefore assumed to stay.
+    # The Release cannot be rendered, so guess from the published object. Users protect an object before they move it,
+    # for example with `Prune=false`. Assume that a protected object is moving, and that any other stays. `is_lost` is
+    # true for an unprotected object, which Argo CD may delete if it leaves its Application.
     manifest = neighbour.files.manifests([found.path]).get(found.path)
     return manifest is not None and is_lost(manifest, application, remaining_application)
 
