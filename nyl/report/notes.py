@@ -149,7 +149,7 @@ def _markdown_reasons(unit: UnitReport) -> list[str]:
     if unit.change_digest:
         # The comment shows the change digest after the unit's plan, so the row does not repeat it.
         unit = replace(unit, reason=_without_digest(unit.reason), detail=_without_digest(unit.detail))
-    notes.append(reason_text(_without_values(unit)) or _default_reason(unit))
+    notes.append(reason_text(_without_values(unit)) or _stop_or_default_reason(unit))
     if unit.category and not is_denied(unit):
         notes.append(f"{unit.category} failure")
     return notes
@@ -171,7 +171,7 @@ def _without_values(unit: UnitReport) -> UnitReport:
     return replace(unit, changed=replace(unit.changed, values=values))
 
 
-def _default_reason(unit: UnitReport) -> str:
+def _stop_or_default_reason(unit: UnitReport) -> str:
     if unit.stop and unit.stop.text and unit.stop.cause is not Cause.HELD:
         return reworded(unit.stop.text)
     return _DEFAULT_REASONS.get(unit.verdict, "")

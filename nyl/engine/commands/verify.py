@@ -141,9 +141,9 @@ class _Verifier:
         self._store = transaction.store
         self._name = self._store.refs.environment
         self._run = transaction.run
-        self._repair = repair
+        self._drift_repair = repair
         self._only = only
-        self._recorded = RecordedUnits(self._workspace, self._name, self._store.access.repository)
+        self._recorded_units = RecordedUnits(self._workspace, self._name, self._store.access.repository)
 
     def report(self) -> Job[EnvironmentReport]:
         """Run the drivers' checks and write new findings. If cancelled, raise NYL-RUN-CANCELLED without writing."""
@@ -156,24 +156,24 @@ class _Verifier:
         if self._workspace.cancelled():
             raise _cancelled(self._name)
         write_errors: tuple[Diagnostic, ...] = ()
-        landed = Landed(desired=None, observed=None)
+        pushed_commits = Landed(desired=None, observed=None)
         if self._has_new_findings(results, snapshot):
             try:
-                landed, results = self._write(results)
+                pushed_commits, results = self._write(results)
             except NylError as error:
                 write_errors = error.about(environment=self._name).diagnostics
         environment = self._workspace.worktree.environments[self._name]
         problems = (*results.diagnostics, *self._diagnostics(results, snapshot), *write_errors)
         # If --source chose the deployed commit, as for a rollback or a hotfix, the suggested commands must keep it.
         diagnostics = (keeping_version(each, environment, snapshot.override, snapshot.desired) for each in problems)
-        written: frozenset[str] = frozenset({"observed"} if landed.observed else ())
+        written: frozenset[str] = frozenset({"observed"} if pushed_commits.observed else ())
         report = EnvironmentReport(
             self._name,
             results.units,
             run=self._run,
             source=_deployed_commit(snapshot) or None,
             desired=snapshot.desired_commit,
-            observed=landed.observed or snapshot.observed_commit,
+            observed=pushed_commits.observed or snapshot.observed_commit,
             written=written,
             diagnostics=tuple(diagnostics),
             exit_hints=(Exit.FAILED,) if results.unconfirmed_drift else (),
@@ -199,7 +199,7 @@ class _Verifier:
             else:
                 reports[name] = UnitReport(name, document.unit.kind, Finding.UNVERIFIED, detail=reason)
 
-        units_or_errors = self._recorded.read(verifiable)
+        units_or_errors = self._recorded_units.read(verifiable)
         load_errors = {name: error for name, error in units_or_errors.items() if isinstance(error, NylError)}
         loaded = {name: unit for name, unit in units_or_errors.items() if isinstance(unit, RecordedUnit)}
         for name, error in load_errors.items():
@@ -230,13 +230,15 @@ class _Verifier:
         if not units:
             return (), ()
         receipts = {name: self._receipt_facts(snapshot, name) for name in units}
-        with open_executor(self._invocation, self._recorded) as executor:
+        with open_executor(self._invocation, self._recorded_units) as executor:
             outcomes = yield from _verify_each(executor, units, receipts)
             # An older nyl may have deployed a unit with different file contents. An upgrade must not cause a repair, so
             # repeat the check with the old files, and ignore the drift if it does not occur with them.
-            with_old_files = _drifted_with_old_checkouts(units, outcomes, snapshot)
+            units_with_old_files = _drifted_with_old_checkouts(units, outcomes, snapshot)
             executor_ignoring_warnings = replace(executor, warnings=[])
-            outcomes_with_old_files = yield from _verify_each(executor_ignoring_warnings, with_old_files, receipts)
+            outcomes_with_old_files = yield from _verify_each(
+                executor_ignoring_warnings, units_with_old_files, receipts
+            )
         for name, outcome in outcomes_with_old_files.items():
             if isinstance(outcome, Verified) and not outcome.drifted:
                 outcomes[name] = outcome
@@ -302,8 +304,8 @@ class _Verifier:
         with self._transaction.lease("writing the findings") as session:
 
             def commit(valid: _Results) -> tuple[Landed, _Results]:
-                landed = session.conclude(self._transition(valid, session))
-                return landed, valid
+                pushed_commits = session.conclude(self._transition(valid, session))
+                return pushed_commits, valid
 
             # If another command changes the state before the push, both steps are repeated with the new state.
             return decide_and_write(session, decide=still_valid, write=commit)
@@ -337,7 +339,7 @@ class _Verifier:
         for unit_report in results.units:
             if unit_report.verdict is Finding.DRIFTED:
                 observed = snapshot.observed.get(unit_report.unit)
-                drifted = self._drifted(results.recorded[unit_report.unit], observed, unit_report.detail)
+                drifted = self._repair_facts(results.recorded[unit_report.unit], observed, unit_report.detail)
                 diagnostics.append(verify_drift_warning(drifted))
             elif unit_report.verdict is Finding.ERROR and unit_report.unit in checked:
                 diagnostics.append(verify_failed(self._name, unit_report.unit, unit_report.detail))
@@ -348,16 +350,16 @@ class _Verifier:
                     unconfirmed_drift_warning(self._name, unit_report, results.unconfirmed_drift[unit_report.unit])
                 )
             diagnostics += failed_check_warnings(self._name, unit_report)
-        verified = {(check.unit, name) for check in results.checks for name in check.attestations}
-        return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, verified))
+        attested_now = {(check.unit, name) for check in results.checks for name in check.attestations}
+        return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, attested_now))
 
-    def _drifted(self, recorded: RecordedUnit, observed: ObservedUnit | None, detail: str) -> DriftedUnit:
+    def _repair_facts(self, recorded: RecordedUnit, observed: ObservedUnit | None, detail: str) -> DriftedUnit:
         return DriftedUnit(
             self._name,
             recorded.document,
             detail,
             safe=recovery_policy(recorded.unit, recorded.document.resolved_spec) is RecoveryPolicy.CONVERGE,
-            repair=self._repair,
+            repair=self._drift_repair,
             policy=effective_policy(recorded.unit.rendered.approval, observed),
             repaired=repair_of(observed) is not None,
             has_plan=recorded.unit.reports_digest,

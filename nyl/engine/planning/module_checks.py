@@ -90,19 +90,19 @@ class ModuleChecks:
         edited = edited_units(executor.invocation, prepared)  # empty outside a pull request
         errors = {}
         to_validate = []
-        for name, failed in unplanned.items():
+        for name, plan_failure in unplanned.items():
             may_change = self._inputs_may_change(prepared.units[name])
-            check = error_check(failed, is_edited=name in edited, inputs_may_change=may_change)
-            if check is ErrorCheck.VALIDATE:
+            decision = error_check(plan_failure, is_edited=name in edited, inputs_may_change=may_change)
+            if decision is ErrorCheck.VALIDATE:
                 to_validate.append(name)
-            elif check is ErrorCheck.FAIL and failed is not None:
-                errors[name] = failed
+            elif decision is ErrorCheck.FAIL and plan_failure is not None:
+                errors[name] = plan_failure
 
         def validation_task(name: str, task_executor: "UnitExecutor") -> Callable[[], Failed | None]:
             return partial(_validate, task_executor, prepared, name)
 
-        results = yield from executor.in_parallel(validation_task, to_validate)
-        return errors | {name: error for name, error in results.items() if error is not None}
+        validation_errors = yield from executor.in_parallel(validation_task, to_validate)
+        return errors | {name: error for name, error in validation_errors.items() if error is not None}
 
     def _is_blocked_terraform(self, row: UnitReport) -> bool:
         """Return whether a pull request's Terraform unit gets no provisional plan, because it will not run.
@@ -126,8 +126,8 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
         return None
     spec = _without_unknown_values(unit)
     generates_files = bool(spec.get("prepare") or spec.get("terragrunt"))
-    lacks_environment_variable = spec.get("env") != unit.rendered.spec.get("env")
-    if generates_files and lacks_environment_variable:
+    omits_part_of_env = spec.get("env") != unit.rendered.spec.get("env")
+    if generates_files and omits_part_of_env:
         return None  # With a variable missing, `prepare` or Terragrunt could generate an invalid module.
     workspace.progress(executor.environment, f"validating {name}")
     error: Failed | None = None

@@ -55,7 +55,7 @@ def recall_former_units(
     """
     resolutions = {}
     newer_units = _newer_units(prepared, ledger)
-    scripts_to_report = list(_removed_scripts_with_records(prepared, ledger, forks, newer_units))
+    rolled_back_scripts = list(_removed_scripts_with_records(prepared, ledger, forks, newer_units))
     for name, former in _still_declared(prepared, ledger, forks):
         if former.moved_to is not None:
             resolutions[name] = _resolve_moved(prepared.name, name, former, forks, foreign)
@@ -70,8 +70,8 @@ def recall_former_units(
         # The report is only for rollbacks. A hotfix is on a branch that has diverged from the commit of the removal.
         is_hotfix = forks.is_diverged(former.removed_at)
         if not is_hotfix:
-            scripts_to_report.append(name)
-    ledger.replacements = dict.fromkeys(scripts_to_report, newer_units)
+            rolled_back_scripts.append(name)
+    ledger.replacements = dict.fromkeys(rolled_back_scripts, newer_units)
     # With --reapply, a unit that would be skipped or blocked here runs as a new unit.
     return {name: resolution for name, resolution in resolutions.items() if name not in reapplied}
 
@@ -90,8 +90,8 @@ def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is
         # A unit that is skipped for `forwardOnly: true` has its own warning.
         if resolution.is_skipped:
             continue
-        exception = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
-        message = f"the rollback skips unit {name}{exception}, because it ran before it was removed"
+        caveat = "" if resolution.status is DecisionStatus.CURRENT else " unless its inputs differ"
+        message = f"the rollback skips unit {name}{caveat}, because it ran before it was removed"
         if newer:
             message += f"; if {enumerated(newer)} replaced it, the newer version stays live"
         run = command("reconcile", environment, unit=name, reapply=True, approve=name, reason=REASON)

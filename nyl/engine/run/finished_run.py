@@ -88,12 +88,14 @@ class FinishedRun(Struct, frozen=True, dict=True):
     @property
     def shown(self) -> tuple[UnitReport, ...]:
         """The rows that the report shows. With --unit, those of the selected, imported and drifted units."""
-        imported = self.ledger.takeover.touched
+        changed_by_dead_runs = self.ledger.takeover.touched
         if self.leaving_only:
-            return tuple(row for row in self.verdicts if row.unit in self._deletion_rows or row.unit in imported)
+            return tuple(
+                row for row in self.verdicts if row.unit in self._deletion_rows or row.unit in changed_by_dead_runs
+            )
         if self.only is None:
             return self.verdicts
-        included = self.only | imported
+        included = self.only | changed_by_dead_runs
         return tuple(row for row in self.verdicts if row.unit in included or row.verdict is Result.DRIFTED)
 
     @cached_property

@@ -124,11 +124,11 @@ def generated_folder(tree: TreeEntries, folder: str, path: str, vendor_folder: s
     """
     if vendor_folder and path.startswith(f"{vendor_folder}/"):
         return vendor_folder
-    ancestors = {"", folder, *ancestor_directories(folder)}
+    project_and_parents = {"", folder, *ancestor_directories(folder)}
     for parent in ("", *ancestor_directories(path)):
         if tree.entry(posixpath.join(parent, INDEX)) is None:
             continue
-        generated = posixpath.join(parent, "_nyl") if parent in ancestors else parent
+        generated = posixpath.join(parent, "_nyl") if parent in project_and_parents else parent
         if path.startswith(f"{generated}/"):
             return generated
     return None

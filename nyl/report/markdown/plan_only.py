@@ -30,8 +30,10 @@ def compared_with_base(report: Report) -> Report:
     unchanged = _unchanged_units(report)
     sections = []
     for section in report.environments:
-        names = _names_in(section.environment, unchanged)
-        units = tuple(_compared(unit, names, introduces_plans=report.introduces_plans) for unit in section.units)
+        unchanged_names = _names_in(section.environment, unchanged)
+        units = tuple(
+            _compared(unit, unchanged_names, introduces_plans=report.introduces_plans) for unit in section.units
+        )
         sections.append(replace(section, units=units))
     return replace(report, environments=tuple(sections))
 
@@ -58,11 +60,11 @@ def _unchanged_units(report: Report) -> set[UnitAddress]:
     """Return the units to show as unchanged. One pass is enough, because producers precede their consumers."""
     unchanged: set[UnitAddress] = set()
     for section in report.environments:
-        names = _names_in(section.environment, unchanged)
+        unchanged_names = _names_in(section.environment, unchanged)
         for unit in section.units:
-            if _is_unchanged(unit, names, introduces_plans=report.introduces_plans):
+            if _is_unchanged(unit, unchanged_names, introduces_plans=report.introduces_plans):
                 unchanged.add(UnitAddress(unit.unit, section.environment))
-                names.add(unit.unit)
+                unchanged_names.add(unit.unit)
     return unchanged
 
 
@@ -84,14 +86,14 @@ def _is_unchanged(unit: UnitReport, unchanged: Collection[str], *, introduces_pl
         return False
     if unit.resources is None:  # without a list of resource actions, the plan is not known to be empty
         return False
-    return unit.forecast is None or _has_final_plan(unit, unchanged)
+    return unit.forecast is None or _is_provisional_plan_exact(unit, unchanged)
 
 
 def _has_changes(unit: UnitReport) -> bool:
     return bool(unit.resources or str(unit.changes or "").strip())
 
 
-def _has_final_plan(unit: UnitReport, unchanged: Collection[str]) -> bool:
+def _is_provisional_plan_exact(unit: UnitReport, unchanged: Collection[str]) -> bool:
     """Return whether a unit's provisional plan is its real plan, because no producer changes."""
     if unit.wait is None or unit.forecast is None:
         return False
@@ -112,7 +114,7 @@ def _compared(unit: UnitReport, unchanged: Collection[str], *, introduces_plans:
         return unit
     # Another tool has deployed the unit, so it must not be described as new.
     unit = replace(unit, wait=replace(unit.wait, has_receipt=True), explanation=None)
-    if not _has_final_plan(unit, unchanged):
+    if not _is_provisional_plan_exact(unit, unchanged):
         return unit
     # No producer changes, so clear all signs of waiting, including `stop`, the reason why the unit does not proceed.
     unblocked = replace(unit, may_run=False, wait=None, forecast=None, stop=None)
@@ -124,7 +126,7 @@ def _reason(unit: UnitReport, *, introduces_plans: bool) -> str:
     is_unaffected = unit.on_base or introduces_plans
     if is_unaffected and unit.plan_error is not None:
         return "its changes are unknown"
-    has_existing_changes = unit.on_base or (introduces_plans and _has_changes(unit))
-    if has_existing_changes:
+    has_changes_from_before = unit.on_base or (introduces_plans and _has_changes(unit))
+    if has_changes_from_before:
         return "its plan is not empty"
     return "changed by this pull request"

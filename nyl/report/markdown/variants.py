@@ -22,7 +22,7 @@ from nyl.report.markdown.heredocs import fold_heredocs
 _MAX_DIFFERING_LINES = 30
 _TERRAFORM_HEADINGS = ("  # ", "Changes to Outputs:")
 _CHANGED_LINE = re.compile(r"\s*(?P<marker>[-+~]|-/\+|\+/-) (?P<text>.*)")
-_ENDING_SHARE = 10
+_ENDING_DIVISOR = 10
 """A shortened text keeps a tenth of its length for its end, which has a plan's totals or an error's last words."""
 
 
@@ -67,7 +67,7 @@ def shortened(text: str, most: int) -> str:
     text = fold_heredocs(text, most)
     if len(text) <= most:
         return text
-    ending = most // _ENDING_SHARE
+    ending = most // _ENDING_DIVISOR
     start = text[: most - ending]
     end = text[len(text) - ending :]
     # Cut between lines, unless the first line alone is too long.

@@ -75,7 +75,7 @@ def from_plain(kind: type[_T], plain: Any) -> _T:
         # msgspec reports the location only as text, so check each field to find it.
         for key, field in fields.items():
             if key in values:
-                _as_type(key, field.type, values[key])
+                _convert_field(key, field.type, values[key])
         raise
 
 
@@ -195,7 +195,7 @@ def _read_instant(value: Any) -> Instant:
         raise Malformed("", f"must be a UTC timestamp, not {value!r}") from None
 
 
-def _as_type(key: str, hint: Any, value: Any) -> Any:
+def _convert_field(key: str, hint: Any, value: Any) -> Any:
     """Return a field's value as the type `hint`, or raise Malformed with a description of that type."""
     try:
         return convert(value, hint)
@@ -254,7 +254,7 @@ def _write_desired(unit: model.DesiredUnit, plain: Plain) -> Plain:
 
 def _read_receipt(values: Plain) -> None:
     """Move nyl's own version out of `versions`, where it is stored with those of the tools."""
-    versions = _as_type("versions", Mapping[str, str], values["versions"])
+    versions = _convert_field("versions", Mapping[str, str], values["versions"])
     values["versions"] = versions
     if "nyl" not in versions:
         raise Malformed("/versions/nyl", "must be a string")
@@ -291,7 +291,7 @@ def _write_evidence(_evidence: PromotionEvidence, plain: Plain) -> Plain:
 
 
 def _read_lease(values: Plain) -> None:
-    is_broken = _as_type("state", LeaseState, values["state"]) is LeaseState.BROKEN
+    is_broken = _convert_field("state", LeaseState, values["state"]) is LeaseState.BROKEN
     has_break = "broken" in values
     if is_broken != has_break:
         raise Malformed("/broken", "must be set if and only if `state` is broken")

@@ -91,7 +91,7 @@ def await_rollout(
         return {}
     if rollout.state is State.FAILED:
         failures = [finding for finding in rollout.findings if finding.state is State.FAILED]
-        _warn_of_findings(unit, context, failures, failed_from=State.FAILED)
+        _warn_of_findings(unit, context, failures, failure_threshold=State.FAILED)
         return {HEALTHY: "fail"}
     if rollout.state is State.HEALTHY:
         # A CI job may reach Argo CD but not the cluster with the Pods. It must still deploy, so this is only a warning.
@@ -99,12 +99,14 @@ def await_rollout(
             _warn(unit, context, obstacle)
         return {HEALTHY: "pass"}
     if context.cancellation.cancelled:
-        _warn_of_findings(unit, context, rollout.findings, failed_from=State.FAILED, ending="the run was cancelled")
+        _warn_of_findings(
+            unit, context, rollout.findings, failure_threshold=State.FAILED, ending="the run was cancelled"
+        )
         return {}
     ending = ""
     if rollout.state.is_awaited:  # Argo CD could still have finished, so the wait timed out.
         ending = f"the unit's `timeout` of {format_duration(unit.timeout)} is over"
-    _warn_of_findings(unit, context, rollout.findings, failed_from=State.PROGRESSING, ending=ending)
+    _warn_of_findings(unit, context, rollout.findings, failure_threshold=State.PROGRESSING, ending=ending)
     return {HEALTHY: "fail"} if rollout.state.fails_at_timeout else {}
 
 
@@ -118,7 +120,7 @@ def verify_rollout(
     except (QueryFailed, NylError) as error:
         _warn(unit, context, _obstacle(error))
         return Verified(drifted=False, health="unknown")
-    _warn_of_findings(unit, context, rollout.findings, failed_from=State.DEGRADED)
+    _warn_of_findings(unit, context, rollout.findings, failure_threshold=State.DEGRADED)
     if rollout.state is State.HEALTHY:
         if obstacle := watch.inspector.failed_query() or watch.inspector.missing_access():
             _warn(unit, context, obstacle)
@@ -127,8 +129,8 @@ def verify_rollout(
         return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
     # Revoking a pass restarts the soak time. PROGRESSING does not revoke, because Pods restart and scale in normal
     # operation. Nor does an old status if Argo CD may merely have had no reason to refresh it.
-    unconfirmed = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
-    is_revoked = any(finding.application not in watch.possibly_idle for finding in unconfirmed)
+    not_progressing = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
+    is_revoked = any(finding.application not in watch.possibly_idle for finding in not_progressing)
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"
     return Verified(drifted=False, health=health, revoked=(HEALTHY,) if is_revoked else ())
 
@@ -384,17 +386,17 @@ def _warn_of_findings(
     context: ExecutionContext,
     findings: Sequence[UnhealthyApplication],
     *,
-    failed_from: State,
+    failure_threshold: State,
     ending: str = "",
 ) -> None:
-    """Warn "Argo CD could not complete ..." for a state of `failed_from` or worse, and "Cannot confirm ..." otherwise.
+    """Warn about each finding. `ending` says why the wait ended.
 
-    `ending` says why the wait ended.
+    The warning is "Argo CD could not complete ..." at `failure_threshold` or worse, and otherwise "Cannot confirm ...".
     """
     for finding in findings[:_MAX_WARNINGS]:
         obstacle = finding.obstacle
         problem = f"{ending}, and {obstacle.problem}" if ending else obstacle.problem
-        _warn(unit, context, Obstacle(problem, obstacle.fix), has_failed=finding.state >= failed_from)
+        _warn(unit, context, Obstacle(problem, obstacle.fix), has_failed=finding.state >= failure_threshold)
 
 
 def _obstacle(error: Exception) -> Obstacle:
