@@ -220,9 +220,9 @@ def prepare_environment(workspace: Workspace, rendered: RenderedEnvironment, oth
         except NylError as error:
             problems.add(unit.located(error).about(environment=rendered.name))
     problems.raise_any()
-    readers: dict[object, ObjectReader] = {workspace.repository: workspace.objects}
-    readers |= {remote.repository: remote.objects for remote in unit_sources.remotes.values()}
-    reader = InputReader(workspace.cache, readers)
+    objects_by_repository: dict[object, ObjectReader] = {workspace.repository: workspace.objects}
+    objects_by_repository |= {remote.repository: remote.objects for remote in unit_sources.remotes.values()}
+    reader = InputReader(workspace.cache, objects_by_repository)
     inputs = reader.read(contents.values())
     order = dependency_order({name: unit.needs for name, unit in units.items()})
     uncommitted = uncommitted_notice(

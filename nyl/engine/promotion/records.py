@@ -147,9 +147,9 @@ def promotion_warnings(search: Search, promotion: Promotion, record: PromotionRe
         option = Phrase("--allow-rejected", in_workflow="`allow-rejected`")
         message = Sentence(option, f" promotes commit {record.source_commit[:12]} although {reasons}.")
         yield warning(Code.PROMOTE_EVIDENCE_OVERRIDE, message, Sentence("omit ", option, " to refuse it"))
-    used = {(entry.scope, entry.name) for entry in record.ignored_attestations}
+    applied_overrides = {(entry.scope, entry.name) for entry in record.ignored_attestations}
     for entry in request.ignored:
-        if (entry.scope, entry.name) not in used:
+        if (entry.scope, entry.name) not in applied_overrides:
             yield warning(
                 Code.ATTESTATION_IGNORED,
                 f"--ignore-attestation {entry.scope}/{entry.name} matches no failed attestation of this version.",

@@ -65,7 +65,7 @@ _Inputs = dict[object, object]
 
 
 @dataclass
-class _Check:
+class _Search:
     """One search for the rejections of a version on its way along `path`."""
 
     path: PromotionPath
@@ -141,7 +141,7 @@ class Stages:
         `state` is the source's deployment of the version, if known. `record` is its promotion, if there was one.
         """
         rollbacks = tuple(self._rollbacks(path, version))
-        earlier = self._stage_rejections(_Check(path, record), path.from_environment, version.commit, state)
+        earlier = self._stage_rejections(_Search(path, record), path.from_environment, version.commit, state)
         return tuple(dict.fromkeys((*rollbacks, *earlier)))
 
     def _rollbacks(self, path: PromotionPath, version: Version) -> Iterator[RolledBack]:
@@ -149,17 +149,17 @@ class Stages:
             yield RolledBack(path.to_environment, rollback.sequence, version.commit, rollback.reason)
 
     def _stage_rejections(
-        self, check: _Check, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
+        self, search: _Search, stage: str, commit: str, state: SettledState | None, later_stages: tuple[str, ...] = ()
     ) -> Iterator[Rejection]:
         """Yield a stage's rejections of a commit, and recursively those of the stages that it came through."""
-        yield from self._failed_attestations(check, stage, commit, state)
+        yield from self._failed_attestations(search, stage, commit, state)
         for path in self.workspace.worktree.paths_to(stage):
             for version, record in self._received_versions(path, commit, state):
                 yield from self._rollbacks(path, version)
                 # A cycle of paths would otherwise be followed forever.
                 if path.from_environment not in later_stages:
                     yield from self._earlier_stage_rejections(
-                        check, path.from_environment, version.commit, record, (*later_stages, stage)
+                        search, path.from_environment, version.commit, record, (*later_stages, stage)
                     )
 
     def _received_versions(
@@ -178,14 +178,14 @@ class Stages:
             yield Version(commit), None
 
     def _earlier_stage_rejections(
-        self, check: _Check, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
+        self, search: _Search, stage: str, commit: str, record: PromotionRecord | None, later_stages: tuple[str, ...]
     ) -> list[Rejection]:
         """Return `_stage_rejections`, except those that a person overrode in `record`, the promotion from the stage."""
         if stage not in self.workspace.worktree.environments:
             return []
         try:
             state = self.log(stage).states.named(record.state.desired_commit) if record else None
-            found = list(self._stage_rejections(check, stage, commit, state, later_stages))
+            found = list(self._stage_rejections(search, stage, commit, state, later_stages))
         except NylError as error:
             if error.diagnostic.code is Code.RUN_CANCELLED:
                 raise
@@ -195,19 +195,19 @@ class Stages:
         return [rejection for rejection in found if not (record and is_overridden(rejection, record))]
 
     def _failed_attestations(
-        self, check: _Check, environment: str, commit: str, state: SettledState | None
+        self, search: _Search, environment: str, commit: str, state: SettledState | None
     ) -> Iterator[FailedAttestation]:
         """Yield the failed attestations of one environment that apply to a commit."""
         declared = state.declared if state else declared_attestations(self.log(environment).states.snapshot)
         attestations = sorted((scope, name) for scope, names in declared.items() for name in names)
         if attestations:
-            check.visited.setdefault(environment, (commit, attestations))
+            search.visited.setdefault(environment, (commit, attestations))
         for scope, name in attestations:
-            if failure := self._applicable_failure(check, environment, commit, state, scope, name):
+            if failure := self._applicable_failure(search, environment, commit, state, scope, name):
                 yield FailedAttestation(environment, scope_label(scope), name, failure.commit, failure.attestation.at)
 
     def _applicable_failure(
-        self, check: _Check, environment: str, commit: str, state: SettledState | None, scope: str, name: str
+        self, search: _Search, environment: str, commit: str, state: SettledState | None, scope: str, name: str
     ) -> CommitResult | None:
         """Return the `fail` of one attestation that a commit has received or inherits, if any."""
         log = self.log(environment)
@@ -218,13 +218,13 @@ class Stages:
         def failure_among(results: Iterator[CommitResult]) -> CommitResult | None:
             return standing_failure(commit, own_result, deployment_position, results, self.contains, inputs_differ)
 
-        summary = self._summary(check, environment, commit, scope, name)
+        summary = self._summary(search, environment, commit, scope, name)
         failure = failure_among(log.results(scope, name, summary))
         if failure is None or summary is None:
             return failure
         # A summary omits older passes, which may have cleared the failure, so the whole history must confirm it. The
         # exception is a state that is about to be promoted and has this failure itself: no pass could make it qualify.
-        is_state_to_promote = check.record is None and environment == check.path.from_environment
+        is_state_to_promote = search.record is None and environment == search.path.from_environment
         if is_state_to_promote and _is_same_failure(own_result, failure):
             return failure
         return failure_among(log.results(scope, name))
@@ -239,23 +239,23 @@ class Stages:
 
     def failure_summaries(self, path: PromotionPath, state: SettledState) -> tuple[FailureSummary, ...]:
         """Summarize each stage that a state of the path's source came through, and that declares attestations."""
-        check = _Check(path, record=None)
-        # The search runs only to fill `check.visited`. Its rejections are not needed.
-        tuple(self._stage_rejections(check, path.from_environment, state.settled.source_commit, state))
+        search = _Search(path, record=None)
+        # The search runs only to fill `search.visited`. Its rejections are not needed.
+        tuple(self._stage_rejections(search, path.from_environment, state.settled.source_commit, state))
         summaries = []
-        for environment in check.visited:
+        for environment in search.visited:
             # A summary only saves time, so it must not prevent a promotion.
             with skip_if_unreadable():
-                summaries.append(self._summarize_stage(check, environment))
+                summaries.append(self._summarize_stage(search, environment))
         return tuple(summaries)
 
-    def _summarize_stage(self, check: _Check, environment: str) -> FailureSummary:
+    def _summarize_stage(self, search: _Search, environment: str) -> FailureSummary:
         """Build a new summary from a stage's stored summary and its results since then."""
         log = self.log(environment)
-        commit, declared = check.visited[environment]
+        commit, declared = search.visited[environment]
         attestations = []
         for scope, name in declared:
-            stored = self._summary(check, environment, commit, scope, name)
+            stored = self._summary(search, environment, commit, scope, name)
             results = log.recorded_results(scope, name, stored)
             kept = tuple(
                 SummarizedResult(each.commit, each.attestation.result, each.attestation.at)
@@ -265,17 +265,17 @@ class Stages:
         tip = next(iter(log.states.observed))
         return FailureSummary(environment, tip.commit, commit, tuple(attestations), directory=tip.paths.path)
 
-    def _summary(self, check: _Check, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
+    def _summary(self, search: _Search, environment: str, commit: str, scope: str, name: str) -> FailureSummary | None:
         """Find a stored summary that has the attestation, and was made for `commit` or one of its ancestors.
 
         Without one, callers read the stage's whole history: in a path's first promotion, for a newly declared
         attestation, and in a rollback to a version older than every summary. A rewritten history is also read in full.
         """
-        records = chain([check.record] if check.record else [], islice(self.history(check.path), _SEARCHED_RECORDS))
+        records = chain([search.record] if search.record else [], islice(self.history(search.path), _SEARCHED_RECORDS))
         for record in records:
             for summary in record.failure_summaries:
-                has_name = summary.environment == environment and summarized_attestation(summary, scope, name)
-                if has_name and self.contains(commit, summary.source_commit):
+                has_attestation = summary.environment == environment and summarized_attestation(summary, scope, name)
+                if has_attestation and self.contains(commit, summary.source_commit):
                     return summary
         return None
 

@@ -67,8 +67,8 @@ def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirector
         return _evaluate_module(spec, program, directory)
 
     def evaluate(tree: SourceTree) -> Any:
-        recording = UnitDirectory(tree, directory.path, DeclaredSource(tree, project.directory))
-        return _evaluate_module(spec, program, recording)
+        recording_directory = UnitDirectory(tree, directory.path, DeclaredSource(tree, project.directory))
+        return _evaluate_module(spec, program, recording_directory)
 
     key = [program, directory.path, project.directory, spec]
     return cached_by_reads(directory.tree, "terraform-states/2", key, evaluate)
@@ -77,10 +77,10 @@ def _module_facts(spec: Mapping[str, Any], program: str, directory: UnitDirector
 def _evaluate_module(spec: Mapping[str, Any], program: str, directory: UnitDirectory) -> dict[str, Any]:
     from nyl.units.terraform.root_module import RootModule, WrappedModule
 
-    module = WrappedModule if spec.get("terragrunt") else RootModule
+    module_class = WrappedModule if spec.get("terragrunt") else RootModule
     project = directory.project
     try:
-        root = module(directory.tree, directory.path, program, spec, project.directory, project.tree)
+        root = module_class(directory.tree, directory.path, program, spec, project.directory, project.tree)
         reads = [(block, location.file, location.line, state) for block, location, state in root.remote_states()]
         sensitive = [name for name, output in root.module.outputs.items() if output.settings.get("sensitive")]
         return {"own": root.state, "reads": reads, "sensitive": sensitive}
@@ -90,10 +90,10 @@ def _evaluate_module(spec: Mapping[str, Any], program: str, directory: UnitDirec
 
 def _may_read_state(tree: SourceTree) -> bool:
     paths = (path for path, _ in tree.entries.ending_with(SUFFIXES))
-    return bool(_mentioning(tree, paths, _STATE_READERS))
+    return bool(_files_mentioning(tree, paths, _STATE_READERS))
 
 
-def _mentioning(tree: SourceTree, paths: Iterable[str], keywords: tuple[str, ...]) -> list[str]:
+def _files_mentioning(tree: SourceTree, paths: Iterable[str], keywords: tuple[str, ...]) -> list[str]:
     """Return the files that may have one of these blocks. A search is much faster than parsing every module."""
     found = tree.parse("terraform-keywords/1", paths, _keywords)
     return [path for path, words in found.items() if any(word in keywords for word in words)]
@@ -105,16 +105,16 @@ def _keywords(content: bytes) -> list[str]:
 
 def _undeclared_roots(tree: SourceTree, lacks_unit: Callable[[str], bool]) -> dict[str, Location]:
     """Return the Terragrunt directories and the modules with a backend that `nyl discover` would adopt."""
-    modules = _mentioning(tree, (path for path, _ in tree.entries.ending_with(SUFFIXES)), _BACKENDS)
+    modules = _files_mentioning(tree, (path for path, _ in tree.entries.ending_with(SUFFIXES)), _BACKENDS)
     configs = (path for path, _ in tree.entries.ending_with(_TERRAGRUNT_FILES))
     files = {posixpath.dirname(path): path for path in (*modules, *configs)}
     candidates = list(filter(lacks_unit, files))
     if not candidates:
         return {}
-    return {directory: Location(files[directory]) for directory in _deployable(tree, candidates)}
+    return {directory: Location(files[directory]) for directory in _deployable_directories(tree, candidates)}
 
 
-def _deployable(tree: SourceTree, directories: Iterable[str]) -> Iterator[str]:
+def _deployable_directories(tree: SourceTree, directories: Iterable[str]) -> Iterator[str]:
     from nyl.units.terraform.analysis.terragrunt.directories import unit_directories
     from nyl.units.terraform.analysis.terragrunt.exclusions import listed_exclusion, needs_no_unit
     from nyl.units.terraform.discovery import SAMPLES, Role, classify_modules, source_files
