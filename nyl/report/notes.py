@@ -4,9 +4,12 @@ The notes are a rename, the reason that the unit runs or waits, a warning about 
 
     renamed from `web`; `app/main.py` changed; deployed with nyl 1.2.0
 
-A unit's report has a `reason` to run, and a `detail` about its verdict, such as an error. Its `stop` says why it does
-not run, such as a hold or a missing approval. If it only waits for its producers, it also has a `wait`.
-`reason_text` words both the reason and the detail for people, and `detail_text` only the detail.
+The second note comes from these fields of the unit's report:
+
+* `reason`: why the unit runs, such as a changed file.
+* `detail`: more about its verdict, such as an error.
+* `stop`: why it does not run, such as a hold or a missing approval.
+* `wait`: its producers, if it waits only for them.
 
 Every renderer calls `row_notes`. The result is plain text with names in backticks, and still needs escaping.
 """
@@ -38,7 +41,7 @@ _DEFAULT_REASONS: dict[str, str] = {
     UnitState.RUNNING: "a run is in progress",
     Finding.ERROR: "its drift check did not finish",
 }
-"""Explains a verdict that fails a CI job, if the unit has no reason of its own.
+"""The Markdown note for each verdict that fails a CI job, if the unit has no reason of its own.
 
 The keys are compared as strings, so `Result.FAILED` also matches `UnitState.FAILED`.
 """
@@ -110,11 +113,11 @@ def _public_note(unit: UnitReport) -> str:
 
 
 def _piped_reason(unit: UnitReport, diagnostics: Sequence[Diagnostic], *, with_reason: bool) -> str:
-    """Return the reason and the detail, or only the detail. A detail that repeats a diagnostic is then "see CODE"."""
     if with_reason:
-        return reason_text(unit)
+        return reason_text(unit)  # the reason, followed by the detail
     if not unit.detail:
         return ""
+    # If the detail is a diagnostic's whole message, `pointer_to` replaces it with "see NYL-...".
     return pointer_to(unit.detail, diagnostics) or detail_text(unit)
 
 
@@ -141,7 +144,7 @@ def _markdown_reasons(unit: UnitReport) -> list[str]:
     notes = []
     if unit.stop is not None:
         notes.append(unit.stop.hold_reason)
-    # A blocked unit that may run after its producers. `explanation` compares its inputs with its last deployment.
+    # For a blocked unit that may run after its producers, count the inputs that differ from its last deployment.
     if unit.may_run and unit.explanation is not None and unit.wait is None:
         changed = len(unit.explanation.fields) + len(unit.explanation.files)
         if changed:
@@ -172,6 +175,7 @@ def _without_values(unit: UnitReport) -> UnitReport:
 
 
 def _stop_or_default_reason(unit: UnitReport) -> str:
+    """Explain a row that has neither a reason nor a detail. `_markdown_reasons` adds a hold's reason itself."""
     if unit.stop and unit.stop.text and unit.stop.cause is not Cause.HELD:
         return reworded(unit.stop.text)
     return _DEFAULT_REASONS.get(unit.verdict, "")

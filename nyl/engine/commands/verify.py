@@ -1,13 +1,16 @@
 """`nyl verify`: check deployed units for drift, and record new findings in the state.
 
-For example, someone resizes a database manually. That difference takes three forms in turn:
+For example, someone resizes the database `db` manually. That difference takes three forms in turn:
 
 1. A *check* is the call of the driver of `db`, with its outcome.
 2. The *finding* is the `verdict` in the unit's report: `drifted`, rather than `clean`, `unverified` or `error`.
 3. An *observation* stores the finding in the state, so that the next reconcile knows that `db` needs a repair.
 
-`verify` runs `_Verifier.report` for each environment. The checks run without the lease, and `_write` takes it if
-their findings differ from the stored ones. `verify_reports.py` builds the observations and the messages.
+`verify` runs `_Verifier.report` for each environment, which has three steps:
+
+* `_check_units` runs the checks, without the lease.
+* `_write` takes the lease and stores the findings, if they differ from the stored ones.
+* `_diagnostics` collects the warnings and errors. `verify_reports.py` words them.
 
 A `Job` is a generator that waits for its checks with `yield from`, so that other environments can proceed meanwhile.
 """
@@ -147,8 +150,8 @@ class _Verifier:
 
     def report(self) -> Job[EnvironmentReport]:
         """Run the drivers' checks and write new findings. If cancelled, raise NYL-RUN-CANCELLED without writing."""
-        # Findings cannot be recorded until every dead run is imported. If one is not, `imported_state` requests the
-        # lease, and thereby waits until another command has imported the run, or raises an error.
+        # Findings cannot be recorded while a dead run awaits its import. If `imported_state` finds such a run, it calls
+        # `take_lease`, which either waits until another command has imported the run, or raises an error.
         take_lease = partial(self._transaction.take, progress=None)
         snapshot = imported_state(self._store, self._workspace.clock.now(), take_lease)
         results = yield from self._check_units(snapshot)
@@ -226,30 +229,31 @@ class _Verifier:
     def _call_drivers(
         self, units: Mapping[str, RecordedUnit], snapshot: StateSnapshot
     ) -> Job[tuple[tuple[ReceiptVerification, ...], tuple[Diagnostic, ...]]]:
-        """Check the units in parallel. Return the checks, and the executor's warnings."""
+        """Check the units in parallel, and pair each outcome with its receipt. Also return the executor's warnings."""
         if not units:
             return (), ()
         receipts = {name: self._receipt_facts(snapshot, name) for name in units}
         with open_executor(self._invocation, self._recorded_units) as executor:
             outcomes = yield from _verify_each(executor, units, receipts)
-            # An older nyl may have deployed a unit with different file contents. An upgrade must not cause a repair, so
-            # repeat the check with the old files, and ignore the drift if it does not occur with them.
+            # nyl 0.2.0 and earlier checked out some files differently, which can now look like drift. An upgrade must
+            # not cause a repair, so check such a unit again with its old files.
             units_with_old_files = _drifted_with_old_checkouts(units, outcomes, snapshot)
             executor_ignoring_warnings = replace(executor, warnings=[])
             outcomes_with_old_files = yield from _verify_each(
                 executor_ignoring_warnings, units_with_old_files, receipts
             )
         for name, outcome in outcomes_with_old_files.items():
-            if isinstance(outcome, Verified) and not outcome.drifted:
+            if isinstance(outcome, Verified) and not outcome.drifted:  # Only the new checkout caused the drift.
                 outcomes[name] = outcome
                 executor.warnings.append(checkout_warning(self._name, name, "The unit's next plan has changes"))
+
         now = self._workspace.clock.now()
         checks = []
         for name, outcome in outcomes.items():
             receipt = snapshot.observed[name].receipt
             assert receipt is not None
             document = units[name].document
-            # Attestations also describe the unit's dependencies, so note the last run of each to detect a newer one.
+            # A pass becomes outdated when the unit or a dependency runs again, so note the last run of each.
             upstream = upstream_runs(snapshot, name) if declared_names(document.spec) else {}
             is_withheld = self._needs_withheld_credentials(units[name], outcome)
             checks.append(ReceiptVerification(document, receipt, outcome, now, upstream, is_withheld))
@@ -354,6 +358,7 @@ class _Verifier:
         return (*diagnostics, *failed_attestations(self._name, results.attestations, results.units, attested_now))
 
     def _repair_facts(self, recorded: RecordedUnit, observed: ObservedUnit | None, detail: str) -> DriftedUnit:
+        """Collect what the drift warning needs to explain whether and how a reconcile would repair the unit."""
         return DriftedUnit(
             self._name,
             recorded.document,
@@ -361,7 +366,7 @@ class _Verifier:
             safe=recovery_policy(recorded.unit, recorded.document.resolved_spec) is RecoveryPolicy.CONVERGE,
             repair=self._drift_repair,
             policy=effective_policy(recorded.unit.rendered.approval, observed),
-            repaired=repair_of(observed) is not None,
+            repaired=repair_of(observed) is not None,  # by hand, with `nyl exec`
             has_plan=recorded.unit.reports_digest,
         )
 
@@ -390,7 +395,7 @@ def _verify_each(
 def _drifted_with_old_checkouts(
     units: Mapping[str, RecordedUnit], outcomes: Mapping[str, VerifyOutcome], snapshot: StateSnapshot
 ) -> dict[str, RecordedUnit]:
-    """Return the drifted units that nyl 0.2.0 or earlier deployed, each with the checkout that it had then.
+    """Return the drifted units that nyl 0.2.0 or earlier deployed, each with the checkout (`place`) that it had then.
 
     Such a checkout could lack a .gitattributes file, so that its files had other line endings, for example.
     """

@@ -2,7 +2,7 @@
 
 If `app` uses an output that the same pull request adds to `network`, its provisional plan fails, which is harmless.
 A typo in `app` would fail the deployment, though. Such an error, which no producer could fix, is the unit's *own*.
-Validating the module without its inputs distinguishes the two cases.
+To tell the two cases apart, nyl validates the module without its producers' values.
 
 A Terragrunt plan can also succeed only because `mock_outputs` stands in for a missing output. nyl never applies mocks,
 so that plan counts as failed, unless a producer may still add the output.
@@ -62,9 +62,9 @@ class ModuleChecks:
     def without_usable_plan(
         self, rows: Iterable[UnitReport], failures: Mapping[str, Failed]
     ) -> dict[str, Failed | None]:
-        """Map each unit without a usable plan to its failure, or to None if no plan was attempted.
+        """Map each unit whose plan failed or needs mocks to that failure, and each that was not planned to None.
 
-        `rows` are the units' entries in the report, and `failures` has the errors of their provisional plans.
+        `rows` are the units' entries in the report. `failures` has the error of each provisional plan that failed.
         """
         unplanned: dict[str, Failed | None] = {}
         for row in rows:
@@ -77,10 +77,11 @@ class ModuleChecks:
         return unplanned
 
     def own_errors(self, executor: "UnitExecutor", unplanned: Mapping[str, Failed | None]) -> Job[dict[str, Failed]]:
-        """Return the errors that no producer could fix, by unit.
+        """Return the errors that no producer could fix, by unit. For each `unplanned` unit, `error_check` decides:
 
-        Only the units that a pull request edits are checked, and missing credentials do not count. If a unit has no
-        plan, or its inputs may still change, its module is validated. Otherwise the error of its plan is its own.
+        * PASS if the pull request does not edit the unit, or if its plan only lacked credentials.
+        * VALIDATE the module if the unit was not planned, or if its inputs may still change.
+        * FAIL otherwise, with the plan's error, because the deployment would run the same plan.
         """
         if not unplanned:
             return {}
@@ -128,7 +129,7 @@ def _validate(executor: "UnitExecutor", prepared: PreparedEnvironment, name: str
     generates_files = bool(spec.get("prepare") or spec.get("terragrunt"))
     omits_part_of_env = spec.get("env") != unit.rendered.spec.get("env")
     if generates_files and omits_part_of_env:
-        return None  # With a variable missing, `prepare` or Terragrunt could generate an invalid module.
+        return None  # Without an environment variable, `prepare` or Terragrunt could generate an invalid module.
     workspace.progress(executor.environment, f"validating {name}")
     error: Failed | None = None
 

@@ -53,6 +53,7 @@ def corrections_at(invocation: Invocation, ledger: Ledger, commit: str) -> Corre
     documents = dict[str, DesiredUnit]()
     warnings = list[Diagnostic]()
     for name, newest in ledger.recorded.items():
+        # This is the newest document, except that a Command gets the spec of its last success.
         recorded = for_teardown(newest, ledger.observed_of(name))
         unit = declared.get(name)
         if unit is None or not _can_replace(unit, recorded):

@@ -44,14 +44,14 @@ def recall_former_units(
     foreign: ForeignProducers,
     reapplied: Collection[str],
 ) -> dict[str, Resolution]:
-    """Prepare the former units that the source commit declares. Call this before the units are resolved.
+    """Prepare the former units that the source commit declares, before nyl *resolves* units (decides which run).
 
-    A released unit gets its record back in the ledger, and is then resolved like any other unit. The result has the
-    final resolutions of the rest: moved units, and released units whose record cannot be read.
+    * A released unit gets its record back in the ledger. It is then resolved like any other unit.
+    * A moved unit, or a released one whose record cannot be read, is resolved here. The result has those resolutions.
+    * For `skipped_scripts`, `ledger.replacements` gets each script that a rollback brings back, with the newer units
+      that may have replaced it, as in `{"job": ("service",)}`.
 
-    This also sets `ledger.replacements`, such as `{"job": ("service",)}`, which `skipped_scripts` reads later. Its keys
-    are the scripts that a rollback brings back, whether they were released already or only removed from the source.
-    Its values are the newer units that may have replaced them.
+    `foreign` reads the units of other environments, and `reapplied` has the units that --reapply selects.
     """
     resolutions = {}
     newer_units = _newer_units(prepared, ledger)
@@ -67,7 +67,7 @@ def recall_former_units(
             why = f"it has run before, and its record cannot be read: {error.diagnostic.message}"
             resolutions[name] = _blocked_without_record(prepared.name, name, why)
             continue
-        # The report is only for rollbacks. A hotfix is on a branch that has diverged from the commit of the removal.
+        # `skipped_scripts` reports only rollbacks. A hotfix is on a branch that has diverged from the removal's commit.
         is_hotfix = forks.is_diverged(former.removed_at)
         if not is_hotfix:
             rolled_back_scripts.append(name)
@@ -77,7 +77,9 @@ def recall_former_units(
 
 
 def skipped_scripts(ledger: Ledger, resolutions: Mapping[str, Resolution], *, is_run: bool) -> Iterator[Diagnostic]:
-    """Yield a warning for each script that a rollback skips, or an error if `is_run` and there are newer units.
+    """Yield a warning for each script that a rollback skips.
+
+    `is_run` is true after a reconcile, and makes the warning an error if newer units may have replaced the script.
 
     Scripts that are blocked, or that --unit leaves out, are reported too. A later run could not report them, because
     their restored receipts look like ordinary ones once this run has stored them.
@@ -220,8 +222,8 @@ def _resolve_moved(
         return _blocked_without_record(environment, name, why)
     address, producer = found
     why = f"it was moved to {address.environment}"
-    # If a hotfix has changed the unit, skipping the unit would silently drop that change. `is_older` returns False for
-    # such a hotfix, True for a rollback or an unchanged unit, and None if the history is unknown.
+    # If a hotfix has changed the unit, skipping it would silently drop that change, so the unit is blocked instead.
+    # `is_older` returns None if the Git history is unavailable, which does not count as a change.
     is_changed_in_source = forks.is_older(name, former.removed_at) is False
     if is_changed_in_source:
         fix = f"undo the change to {name} on this branch, and make it in a commit that {address.environment} deploys"

@@ -4,6 +4,8 @@ Suppose that `nyl reconcile --unit db` has executed `db`, and that `app` is curr
 `UnitReport`, whose `verdict` is its result. `FinishedRun.verdicts` has both rows, and `FinishedRun.shown` only that of
 `db`, because --unit left out `app`.
 
+Besides the *declared* units of the source commit, there are rows for the units that *leave*, such as removed ones.
+
 The subclass `Conclusion` turns these results into the run's state commit and its report.
 """
 
@@ -51,7 +53,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
     kinds: RecordedKinds
     """Finds the drivers of recorded units, which the source commit may no longer declare."""
     deletions: Deletions
-    """The teardowns and other results of the units that leave the environment, such as removed or disabled ones."""
+    """The teardowns and other results of the units that leave."""
     leaving_only: bool = False
     """Whether the run handled only the units that leave, as with --leaving."""
     plan_digest: str | None = None
@@ -82,12 +84,16 @@ class FinishedRun(Struct, frozen=True, dict=True):
         for old, new in self.ledger.renames.items():
             rows[new] = replace(rows[new], moved_from=old)
         sorted_rows = (rows[name] for name in unit_order(self.outcome.dispatched, order))
-        # Mark the waiting units whose deployed version appears to be the broken one.
+        # A rollback that stops for an approval normally suggests holding that unit. `with_suspects` marks the units
+        # whose deployed version appears to be the broken one, so that the report does not suggest it for them.
         return with_suspects(sorted_rows, self.prepared, self.ledger)
 
     @property
     def shown(self) -> tuple[UnitReport, ...]:
-        """The rows that the report shows. With --unit, those of the selected, imported and drifted units."""
+        """The rows that the report shows.
+
+        --unit and --leaving limit them, but keep the units that a dead run changed. --unit also keeps drifted units.
+        """
         changed_by_dead_runs = self.ledger.takeover.touched
         if self.leaving_only:
             return tuple(
@@ -153,7 +159,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
 
     @property
     def imported(self) -> tuple[str, ...]:
-        """Units whose receipts come from dead runs."""
+        """Units whose receipts come from dead runs, and that did not run again."""
         return tuple(sorted(self.ledger.takeover.imported - self.outcome.ended.keys()))
 
     @property
@@ -171,6 +177,7 @@ class FinishedRun(Struct, frozen=True, dict=True):
         """Each unit that leaves, with the reason and the effect. Empty with --unit, which skips deletions."""
         if self.only is not None:
             return ()
+        # Use the documents from before the run marked these units for deletion.
         recorded = recorded_before(self.ledger, self.deletions.settlement)
         effect = partial(self.deletions.effect_of, self.kinds)
         return find_leaving(recorded, self.prepared.units.keys(), self.prepared.why_leaving, effect)

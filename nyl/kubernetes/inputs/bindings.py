@@ -90,7 +90,7 @@ class BindingContext(Struct, frozen=True):
     target: DeploymentTarget
     repositories: Mapping[str, GitRepository] = {}
     synced_folders: Collection[str] = ()
-    """Each Release's directory as it is spelled in the published files, relative to the target's `pathPrefix`."""
+    """Each Release's published directory, relative to `pathPrefix`. A `fromPublication` file must be outside them."""
     own_url: str | None = None
     """The URL of the project's repository, if any."""
     units: UnitValues | None = None

@@ -1,7 +1,7 @@
 """Render all Releases of a DeploymentTarget, and assemble them into one directory of manifests.
 
-`compile_target` finds the Releases, resolves their inputs and calls `compile_plan`. Each Release comes from the first
-source that has it unchanged: the local cache, the published branch (only with `reuse`), or a new rendering.
+`compile_target` finds the Releases, resolves their inputs and calls `compile_plan`. An unchanged Release is taken
+from the local cache or, with `reuse`, copied from the published branch. The others are rendered.
 
 Releases depend on each other only through CustomResourceDefinitions, which determine whether a kind is namespaced (its
 scope). For example, if `web` has a Widget and is rendered before the Release that defines Widgets, the Widget gets no

@@ -7,9 +7,11 @@ comment compares them with the base branch instead. For example, if a pull reque
 `compared_with_base` rewrites the report in that way. `next_step_block` then writes a note for the pull request that
 adds nyl to the project (`introduces_plans`).
 
-A unit is `on_base` if the pull request does not affect it. A unit that waits for its producers has a `wait`, which
-lists them, and a `forecast` if it has a provisional plan. It is `BLOCKED`, with `may_run` if the same reconcile would
-run all of those producers.
+The comparison uses these fields of a unit's report:
+
+* `on_base`: the pull request does not affect the unit.
+* `may_run`: the unit is `BLOCKED`, but only by producers that the same reconcile would run. `wait` lists them.
+* `forecast`: set if the unit's plan is provisional. It lists the inputs that were assumed or are unknown.
 """
 
 from collections.abc import Collection
@@ -94,7 +96,7 @@ def _has_changes(unit: UnitReport) -> bool:
 
 
 def _is_provisional_plan_exact(unit: UnitReport, unchanged: Collection[str]) -> bool:
-    """Return whether a unit's provisional plan is its real plan, because no producer changes."""
+    """Return whether a provisional plan is the unit's real plan: all inputs are known, and no producer changes."""
     if unit.wait is None or unit.forecast is None:
         return False
     has_uncertain_inputs = unit.forecast.assumed or unit.forecast.unknown
@@ -122,7 +124,10 @@ def _compared(unit: UnitReport, unchanged: Collection[str], *, introduces_plans:
 
 
 def _reason(unit: UnitReport, *, introduces_plans: bool) -> str:
-    # The pull request that adds nyl adds every unit, but usually changes none of their files.
+    """Return why a unit is listed as changed, without blaming the pull request for a change that it did not cause.
+
+    The pull request that adds nyl (`introduces_plans`) adds every unit, but usually changes none of their files.
+    """
     is_unaffected = unit.on_base or introduces_plans
     if is_unaffected and unit.plan_error is not None:
         return "its changes are unknown"

@@ -92,6 +92,7 @@ def largest_fitting(render: Callable[[int], str], room: int) -> str:
 
 
 def _terraform_values(lines: Sequence[str]) -> Iterator[str]:
+    """Yield the changed lines of a Terraform plan, without their old values."""
     in_heredoc = False
     for line in lines:
         if in_heredoc:  # the lines of a new string have no marker

@@ -183,7 +183,7 @@ class PromotionRecord(Document, frozen=True):
     withdraws: bool = False
     """Whether the rollback only cancels promotions that no reconcile has deployed."""
     secret_ranges: SecretRanges = {}
-    """The positions of GitHub secrets in `plain_values`."""
+    """The positions of GitHub secrets in `plain_values`, so that a job that lacks the secrets can still mask them."""
     failure_summaries: tuple[FailureSummary, ...] = ()
     """For the source and the earlier stages that declare attestations. Later commands read only newer state commits."""
     rollback_summary: RollbackSummary | None = None

@@ -7,7 +7,9 @@ msgspec checks the field types. This module adds the rules of the stored format:
 * Fields are written in declaration order. None is omitted, and so is an optional field that is empty or at its default.
 * Null reads as absent, but is an error in a field of type `bool`. An absent collection reads as empty.
 
-`_RULES` lists the exceptions. Changing any of this changes the stored bytes.
+Some types deviate from this format. For example, a receipt stores `nyl_version` inside `versions`. The table `_RULES`,
+at the end of the file, lists the deviations, and `_layout` combines them with a type's declared fields. Changing the
+general format or a deviation changes the stored bytes.
 """
 
 from collections.abc import Callable, Mapping
@@ -110,7 +112,11 @@ class _Field(Struct, frozen=True):
 
 @cache
 def _layout(kind: Any) -> tuple[dict[str, _Field], Plain, _Rules]:
-    """Return a type's fields by stored key, the values that absent fields read as, and its rules."""
+    """Return `(fields, when_absent, rules)` for a document type.
+
+    `fields` has the stored fields by key, in their stored order. `when_absent` has the value that an absent key reads
+    as, unless msgspec supplies the declared default. `rules` is the type's entry in `_RULES`, or an empty one.
+    """
     rules = _RULES.get(kind, _Rules())
     declared = {info.encode_name: info for info in structs.fields(kind) if info.name != "extra"}
     fields = {}
@@ -222,8 +228,14 @@ _EXPECTED: dict[Any, str] = {
 }
 
 
+# The deviations of individual types
+
+
 class _Lifecycle(model.Document, frozen=True):
-    """The stored `lifecycle` block. DesiredUnit keeps the block's unknown fields in `extra["lifecycle"]`."""
+    """The stored `lifecycle` block, which groups three fields of a DesiredUnit: `lifecycle`, `deletion` and `hold`.
+
+    DesiredUnit keeps the block's unknown fields in `extra["lifecycle"]`.
+    """
 
     state: model.LifecycleState
     deletion: model.Deletion | None = None
@@ -313,6 +325,7 @@ _RULES: dict[type, _Rules] = {
     model.UnitIdentity: _Rules(defaults={"uid": None}, always=("uid",)),
     model.Deletion: _Rules(defaults={"teardown": NODEFAULT}),
     model.Attempts: _Rules(always=("started",)),
+    # In these two types and in RunRecord, `keys` only changes the order of the fields.
     model.Provenance: _Rules(keys="environment unit uid executionKey observedCommit run"),
     model.SourceRecord: _Rules(keys="repository commit path"),
     model.DesiredUnit: _Rules(

@@ -140,7 +140,7 @@ def run_step(
 
 def _working_directory(unit: ResolvedUnit, context: ExecutionContext) -> Path | None:
     """Return a Command's `workingDir`, or None for the default directory."""
-    # `run_step` also runs the fingerprints of other kinds, whose `workingDir` may have another meaning.
+    # `run_step` also runs the fingerprints of other unit kinds, whose `workingDir` may have another meaning.
     directory = unit.spec.get("workingDir") if unit.kind == "Command" else None
     if not directory:
         return None

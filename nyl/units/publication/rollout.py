@@ -7,14 +7,15 @@ Applications, the *catalog*, creates the others. In a preview, an ApplicationSet
 Applications with kubectl and get a `Rollout`, which has a *finding* for each unhealthy Application, such as
 "Application argocd/web is Degraded". The rollout has the state of its worst finding. From best to worst:
 
-    State                   After the wait           In `nyl verify`
-    HEALTHY                 pass                     pass
-    BLOCKED                 no result, immediately   revokes a pass
-    WAITING, UNKNOWN        no result at timeout     revokes a pass
-    PROGRESSING             fail at timeout          keeps the recorded result
-    UNSYNCED                fail at timeout          revokes a pass
-    DEGRADED                fail at timeout          fail
-    FAILED                  fail immediately         fail
+    State         Argo CD ...                          In `nyl reconcile`       In `nyl verify`
+    HEALTHY       has finished                         pass                     pass
+    BLOCKED       waits for a person                   no result, immediately   revokes a pass
+    WAITING       has not started, or has paused       no result at timeout     revokes a pass
+    UNKNOWN       has no recent status                 no result at timeout     revokes a pass
+    PROGRESSING   is still rolling out                 fail at timeout          keeps the recorded result
+    UNSYNCED      cannot apply the tree at present     fail at timeout          revokes a pass
+    DEGRADED      runs degraded or crashing objects    fail at timeout          fail
+    FAILED        does not repeat its failed sync      fail immediately         fail
 
 A PROGRESSING rollout still loses its pass if another finding is BLOCKED, WAITING or UNKNOWN.
 """
@@ -127,8 +128,8 @@ def verify_rollout(
         return Verified(drifted=False, health="healthy", attestations={HEALTHY: "pass"})
     if rollout.state >= State.DEGRADED:
         return Verified(drifted=False, health="degraded", attestations={HEALTHY: "fail"})
-    # Revoking a pass restarts the soak time. PROGRESSING does not revoke, because Pods restart and scale in normal
-    # operation. Nor does an old status if Argo CD may merely have had no reason to refresh it.
+    # Revoking a pass restarts the soak time, so two kinds of finding keep the pass: PROGRESSING, because Pods restart
+    # and scale in normal operation, and an old status that Argo CD may merely have had no reason to refresh.
     not_progressing = [finding for finding in rollout.findings if finding.state is not State.PROGRESSING]
     is_revoked = any(finding.application not in watch.possibly_idle for finding in not_progressing)
     health = "unknown" if rollout.state is State.UNKNOWN else "pending"
@@ -205,10 +206,12 @@ class _Watch:
                     raise
                 continue
             consecutive_errors.clear()
-            # Until Argo CD has read the new commit, a failure may belong to an earlier attempt.
+
+            # Keep waiting during a refresh, because a reported failure may still belong to an earlier attempt.
             requested_refresh = self._refresh_unhealthy(rollout, snapshot.live)
             is_refreshing = requested_refresh or _is_refreshing(rollout, snapshot.live)
             if rollout.state is State.HEALTHY:
+                # Argo CD has finished, but a container may still be crashing. In that case, poll again.
                 rollout = self._inspect_pods(rollout, snapshot)
                 if rollout.state is State.HEALTHY:
                     return rollout
@@ -217,6 +220,7 @@ class _Watch:
             may_still_succeed = is_refreshing or rollout.state.is_awaited
             if not may_still_succeed:  # The state is BLOCKED or FAILED.
                 break
+
             progress = _progress_line(rollout, len(self._applications))
             if progress != shown_progress:
                 shown_progress = progress
@@ -225,6 +229,8 @@ class _Watch:
             if time.monotonic() >= explain_at or any(each.is_retrying for each in rollout.findings):
                 self._show_causes(self.inspector.explain_early(rollout))
                 explain_at = time.monotonic() + _EXPLAIN_SECONDS
+
+        # The rollout is BLOCKED or FAILED, the time is over, or the run was cancelled.
         assert rollout is not None
         # The timeout itself may interrupt one query. After more, the cluster is unreachable and the result unknown.
         if len(consecutive_errors) > 1:
@@ -232,15 +238,14 @@ class _Watch:
         return self.inspector.explain(rollout)
 
     def check(self, until: float) -> Rollout:
-        """Return the present state, after Argo CD has refreshed every old status. Raises QueryFailed and NylError.
-
-        After a recent crash, watch for up to a minute whether the container recovers or is in a crash loop.
-        """
+        """Return the present state, without waiting for the rollout to finish. Raises QueryFailed and NylError."""
         context = self._kubectl.context
+        # `_look` requests a refresh of each stale status. Poll until Argo CD has renewed those.
         for _ in polls(context, min(time.monotonic() + _REFRESH_SECONDS, until)):
             rollout, snapshot = self._look()
             if not self._refreshed_as_stale.intersection(snapshot.stale):
                 break
+        # A container that has just crashed is *undecided*. Watch for up to a minute whether it recovers or loops.
         for _ in polls(context, min(time.monotonic() + STABLE_AFTER.total_seconds(), until)):
             inspected = self._inspect_pods(rollout, snapshot)
             if inspected.state >= State.DEGRADED or not any(each.is_undecided for each in inspected.findings):
